@@ -32,6 +32,7 @@ NOT_NAMESPACES = re.compile(
     r"|[0-9a-f]{16}|[0-9a-f-]{36}"
 )
 TITLE = re.compile(r"\[(?:FIRING|RESOLVED)[^]]*\] (?P<group>[^(]*)(?:\((?P<common>.*)\))?")
+# A pod of a StatefulSet, such as `kube-scheduler-0`, or of a Deployment, such as `coredns-5d78c9869d-x7k2p`.
 POD = re.compile(rf"{ORDINAL_NAME}|.*-[a-z0-9]{{8,10}}-[a-z0-9]{{5}}")
 
 
@@ -50,11 +51,13 @@ class Subject:
 
 @dataclass(frozen=True)
 class LabelNames:
-    """The labels that name the user cluster and the pod, and the StatefulSet of each user cluster's etcd."""
+    """The settings that say how to read an alert."""
 
     user_cluster: str
     replica: str
+    """This and `user_cluster` are names of labels, such as `pod`."""
     stateful_set: str
+    """Not a label, but the default name of etcd's StatefulSet, such as `kube-etcd`."""
 
 
 def subject_of_labels(labels: Mapping[str, str], names: LabelNames) -> Subject:
@@ -85,6 +88,7 @@ def subject_of_title(title: str, stateful_set: str) -> Subject:
         raise NotAboutEtcd("its title names no namespace")
     group, common = parts["group"].split(), (parts["common"] or "").split()
     words = group + common
+    # The alert's name is the first word in camel case, such as `etcdNoLeader`; Kubernetes' names are lowercase.
     alert = next((word for word in words if re.match(r"[A-Za-z]*[A-Z]", word)), "")
     pod = next((word for word in words if _is_member(word, stateful_set)), None)
     user_cluster = _user_cluster_in(group, common, stateful_set)
@@ -93,6 +97,8 @@ def subject_of_title(title: str, stateful_set: str) -> Subject:
             "its title names no namespace, or more than one: let Alertmanager group by namespace"
             " (group_by: [namespace])"
         )
+    # If no word names an etcd, the title may still sum up its pods, as in `KubePodNotReady berlin`. It is rejected if
+    # it names another pod, such as `kube-scheduler-0`, or an alert that is not about pods, such as `KubeAPIDown`.
     if not any(_is_etcd(word, stateful_set) for word in words):
         others = [word for word in words if POD.fullmatch(word) and word != user_cluster]
         if others:
@@ -130,7 +136,11 @@ def _is_etcd(name: str, stateful_set: str) -> bool:
 
 
 def _subject(user_cluster: str, alert: str, pod: str | None, owner: str, stateful_set: str) -> Subject:
-    """Name the StatefulSet only if it is not the default, because workers of earlier releases reject that field."""
+    """Return the failed pod if the alert names it; otherwise the StatefulSet `owner`, if that is another etcd.
+
+    `KubePodNotReady` for `kube-etcd-2` gives that pod. `etcdNoLeader` from `events-etcd-0` gives only `events-etcd`.
+    The default StatefulSet is left out, because workers of earlier releases reject that field.
+    """
     if pod and not MEASURED_BY_ETCD.match(alert):
         return Subject(user_cluster, pod)
     is_other_etcd = owner != stateful_set and "etcd" in owner
@@ -140,8 +150,13 @@ def _subject(user_cluster: str, alert: str, pod: str | None, owner: str, statefu
 def _user_cluster_in(group: list[str], common: list[str], stateful_set: str) -> str | None:
     """Find the user cluster among the label values of a title.
 
-    The values are sorted by the names of their labels, so the namespace stands between the job and the pod. If the
-    title has neither, use the group's only value that can be a user cluster.
+    A title has no names of labels, but Alertmanager sorts the common values by those names: `job`, `namespace`, `pod`.
+    So the user cluster is `berlin` in each of these:
+
+    - `europe (KubePodNotReady berlin kube-etcd-2)`: the word before a member's pod;
+    - `etcdMembersDown europe (kube-etcd berlin critical)`: the word after etcd's job. This rule is only for the common
+      values, because the order of the group's values depends on `group_by`;
+    - `berlin (observability/main critical)`: otherwise, the group's only value that can be a user cluster.
     """
     for words in (common, group):
         for before, word, after in zip(["", *words], words, [*words[1:], ""], strict=False):

@@ -54,8 +54,8 @@ class ApiSettings(BaseSettings):
     )
     web_ui_origins: Annotated[list[Origin], NoDecode] = Field(
         default=[],
-        description="addresses of Temporal's Web UI that may use the codec, such as https://temporal.example, separated"
-        " by commas",
+        description="addresses of Temporal's Web UI that may use this API to decrypt payloads, such as"
+        " https://temporal.example, separated by commas",
     )
     web_ui_url: str = Field(
         default="",
@@ -84,8 +84,8 @@ class ApiSettings(BaseSettings):
     max_alerts_bytes: int = Field(
         default=67_108_864,
         ge=1024,
-        description="size limit for a notification of Alertmanager, which itself sets none; a notification of the"
-        " default size needs 400 MB of memory",
+        description="size limit for a notification of Alertmanager, which sends any number of alerts at once; a"
+        " notification as large as the default limit needs 400 MB of memory",
     )
     body_seconds: float = Field(default=10.0, gt=0, description="time limit for the body of a request")
     request_seconds: float = Field(default=30.0, gt=0, description="time limit for a request")
@@ -126,8 +126,8 @@ class ApiSettings(BaseSettings):
     )
     pagerduty_title: str = Field(
         default=r"(?P<replica>[a-z0-9-]+-[0-9]+) of (?P<user_cluster>[a-z0-9-]+)",
-        description="regular expression for the title of an incident, with the groups user_cluster and replica, and"
-        " admin_cluster where there are several",
+        description="regular expression for the title of an incident, with the named groups user_cluster and replica,"
+        " and admin_cluster if this API serves several clusters",
     )
     pagerduty_replay_seconds: float = Field(
         default=3600.0,

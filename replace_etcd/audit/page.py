@@ -26,7 +26,14 @@ from replace_etcd.models.plan import summary_of as summary_of_checks
 from replace_etcd.models.step_words import doing
 from replace_etcd.version import __version__
 
-PEOPLE = (EventKind.ALERT, EventKind.ASKED, *ANSWERS, EventKind.REJECTED, EventKind.INTERRUPTED)
+QUESTIONS_AND_ANSWERS = (
+    EventKind.ALERT,
+    EventKind.ASKED,
+    *ANSWERS,
+    EventKind.REJECTED,
+    EventKind.INTERRUPTED,
+)
+"""The events in the page's table of questions, which also has what began or ended the run from outside."""
 
 
 @dataclass(frozen=True)
@@ -57,7 +64,7 @@ def contents_of(details: ReplacementDetails) -> dict[str, Any]:
         "procedure": procedure_of(details.plans),
         "timeline": timeline_of(details, now),
         "members": member_rows(details.members_before, details.members_after),
-        "questions": [event for event in details.events if event.kind in PEOPLE],
+        "questions": [event for event in details.events if event.kind in QUESTIONS_AND_ANSWERS],
         "took": lasted((end - view.started_at).total_seconds()),
     }
 

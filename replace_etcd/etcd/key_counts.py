@@ -12,7 +12,10 @@ LIST_KEYS = ["get", "", "--prefix", "--keys-only", "--consistency=s"]
 COUNT_KEYS = [*LIST_KEYS, "--limit=1", "-w", "json"]
 MOST_PREFIXES = 10_000
 _PREFIX = re.compile(rb"^/?(?:(?:[^/]{1,38}/){1,2}|[^/]{0,38})")
-"""A key's first one or two directories, such as `/registry/pods/`; without a directory, its first 38 bytes."""
+"""A key's first one or two directories, such as `/registry/pods/`; without a directory, its first 38 bytes.
+
+Two names of 38 bytes and their three slashes just fit into the 80 bytes that `shown_key` shows.
+"""
 
 
 class KeyCounts:

@@ -8,7 +8,7 @@ from replace_etcd.kubernetes.cluster import NAMESPACE, AdminCluster
 from replace_etcd.models.cluster_identity import ClusterIdentity
 from replace_etcd.models.errors import Forbidden, ReplacementError
 
-LONGEST = 253
+LONGEST_NAME_OR_ADDRESS = 253
 
 
 async def identify(cluster: AdminCluster, admin_cluster: str = "") -> ClusterIdentity:
@@ -21,7 +21,10 @@ async def identify(cluster: AdminCluster, admin_cluster: str = "") -> ClusterIde
 
 
 async def identify_for_plan(cluster: AdminCluster, admin_cluster: str) -> ClusterIdentity:
-    """Return the cluster's name and address. Add the UID if it has no name: many clusters share an in-Pod address."""
+    """Return the cluster's name and address, and its UID only if the cluster has no name.
+
+    The address alone identifies nothing: a worker in a Pod sees an address such as 10.96.0.1 in many clusters.
+    """
     named = name_of(cluster, admin_cluster)
     if named.server and not named.name:
         with suppress(ReplacementError):  # the checks report an API server that does not answer
@@ -34,4 +37,7 @@ def name_of(cluster: AdminCluster, admin_cluster: str = "") -> ClusterIdentity:
     configuration: Configuration = getattr(cluster, "configuration", Configuration())
     address = urlsplit(configuration.host)
     server = address._replace(netloc=address.netloc.rpartition("@")[2]).geturl().rstrip("/")
-    return ClusterIdentity(name=(admin_cluster or configuration.context)[:LONGEST], server=server[:LONGEST])
+    return ClusterIdentity(
+        name=(admin_cluster or configuration.context)[:LONGEST_NAME_OR_ADDRESS],
+        server=server[:LONGEST_NAME_OR_ADDRESS],
+    )

@@ -17,6 +17,7 @@ MOST_BYTES = 2_000_000
 ROOM_FOR_REPLICAS, ROOM_FOR_STEPS = 1_750_000, 190_000
 """The rest of `MOST_BYTES` is for the request, the answers, and the run's own reason."""
 SHORTEST_REASON, SHORTEST_NAME = 10, 63
+"""No reason, and no name of a claim or a volume, is cut to fewer characters than this."""
 LONGEST_POD, LONGEST_NODE = 63, 253
 T = TypeVar("T")
 
@@ -28,20 +29,22 @@ def size_of(value: object) -> int:
 
 def room_for(row: FailedReplica, workflow_id: str, *, new_volume: bool) -> int:
     """The most bytes that this replica's row may grow to, if its texts are cut to the minimum."""
-    name, moment = "x" * SHORTEST_NAME + "…" if new_volume else "", LONG_AGO.replace(microsecond=1)
+    name = "x" * SHORTEST_NAME + "…" if new_volume else ""
+    moment = LONG_AGO.replace(microsecond=1)  # JSON omits a fraction of zero
     grown = {
         "replica": row.replica or "x" * LONGEST_POD,
         "node": row.node or "x" * LONGEST_NODE,
+        # The stage and the outcome with the longest names.
         "stage": Stage.ALREADY_RUNNING,
         "outcome": Outcome.LEFT_INCOMPLETE,
         # JSON needs six bytes for a NUL, and no character needs more.
         "reason": "\0" * SHORTEST_REASON + "…",
         "excerpt": None,
         "workflow_id": row.workflow_id or workflow_id,
-        "run_id": "x" * 36,
+        "run_id": "x" * 36,  # a UUID
         "started_at": moment,
         "ended_at": moment,
-        "approved_digest": "x" * 24,
+        "approved_digest": "x" * 24,  # a digest is cut to 24 hexadecimal digits
         "digest_without_node": "x" * 24,
         "lost_lease": moment.isoformat(),
         "claim_to_delete": name,
@@ -65,5 +68,7 @@ def _shortened(row: FailedReplica, length: int) -> FailedReplica:
     lengths = {"reason": length, "claim_to_delete": name_length, "volume_to_keep": name_length}
     texts = {field: (getattr(row, field), most) for field, most in lengths.items()}
     cut = {field: f"{text[:most]}…" for field, (text, most) in texts.items() if len(text) > most}
-    excerpt = row.excerpt if length > SHORTEST_REASON else None  # the shortest reason has no command
+    # The excerpt says where the reason's first command begins. That stays true after a cut, which only removes the end.
+    # The shortest reason has no command left, so its excerpt is dropped, as `room_for` assumes.
+    excerpt = row.excerpt if length > SHORTEST_REASON else None
     return row.model_copy(update={**cut, "excerpt": excerpt})

@@ -15,6 +15,7 @@ USUAL_RATE = 50 * 10**6
 PASSES = 2
 """How often a run copies the database: for a snapshot and the new member, or for a restore and the start."""
 OTHER_SECONDS = 30
+"""The estimate for all steps whose duration does not depend on the size."""
 LONGEST_HASH_SECONDS = 2
 
 
@@ -33,7 +34,7 @@ def is_hashed_quickly(size: int) -> bool:
 
 
 def estimates(size: int, until: str) -> list[str]:
-    """Return the clause about the duration, which follows "will"; none for a small database."""
+    """Return the plan's action "take about 3 min until `until`, if …"; no action for a small database."""
     if size <= LARGE_DATABASE:
         return []
     minutes = math.ceil((OTHER_SECONDS + PASSES * usual_seconds(size)) / 60)
@@ -43,7 +44,7 @@ def estimates(size: int, until: str) -> list[str]:
 
 def check_size(size: int) -> list[Check]:
     """Warn of a database above the supported size. A refusal would leave that etcd without a repair."""
-    if size <= LARGEST_QUOTA + LARGE_DATABASE:
+    if size <= LARGEST_QUOTA + LARGE_DATABASE:  # the second term is only the margin above the quota
         return []
     evidence = (
         f"the database has {size_in_words(size)}, and replace-etcd supports {size_in_words(LARGEST_QUOTA)}"

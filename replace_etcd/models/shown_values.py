@@ -33,7 +33,7 @@ class Account:
     """What the step that has failed was doing; empty if no step has failed."""
     cause: str = ""
     said: str = ""
-    """The words of the tool that reported the failure."""
+    """The quoted output of the tool that reported the failure, such as etcdctl's error."""
     findings: Sequence[Line] = ()
     stays: Sequence[Line] = ()
     remedy: Remedy | None = None
@@ -45,12 +45,14 @@ class Account:
 
 
 def account_of(told: Situation) -> Account:
-    """Return the account of a run that waits or has ended."""
+    """Return the account of a run that waits or has ended. `told` is the situation as the run has stored it."""
+    # Releases 0.4.0 and 0.5.0 have presented kept data as something to clean up; it is shown as a plain fact.
     told = stored_kept_data.with_quiet_kept_data(told)
     if failure := told.failure:
         step = failure.step and doing(failure.step)
         return Account(step, failure.cause, failure.said, failure.findings, told.stays, _whole_remedy(told))
-    # Only text is stored. Without a cause the run has not failed, and few of its statements can have commands.
+    # Without a `failure`, the commands have to be found in the texts. After a failure, which has a `cause`, any
+    # statement may have commands; after a success, only one that begins with "left in place".
     split = stored_texts.lines if told.cause else stored_texts.stays
     findings = stored_texts.lines(told.cause) if told.cause else []
     return Account(
@@ -68,7 +70,10 @@ def _whole_remedy(told: Situation) -> Remedy | None:
 
 
 def with_new_member(told: Situation, result: ReplacementResult | None) -> Situation:
-    """Put what a replacement has achieved before its warnings, and before what the replacement leaves."""
+    """Make "etcd-1: member 1a was replaced by 2b" the first line of a successful replacement's situation.
+
+    The first line is `cause`, also after a success. A warning that was there moves to the top of `stays`.
+    """
     if not (result and result.outcome is Outcome.REPLACED and result.new_member_id):
         return told
     replaced = f"{result.replica}: member {result.old_member_id} was replaced by {result.new_member_id}"
@@ -130,7 +135,8 @@ def failure_of_step(step: Step) -> Failure:
 
 def failure_of_attempt(message: str, details: Sequence[object]) -> Failure:
     """Return why an attempt has failed, from Temporal's form of its error."""
-    with suppress(IndexError, ValidationError):  # a newer release may have further kinds of command
+    # The first detail is the `Failure`. An older worker sends none, and a newer one may send unknown kinds of command.
+    with suppress(IndexError, ValidationError):
         return Failure.model_validate(details[0])
     return stored_failures.failure_in(message)
 
@@ -160,7 +166,7 @@ def reason_of_record(record: Restored) -> str:
 
 
 def user_cluster_of(finding: Check) -> str:
-    """Return the first of the user clusters that share a fleet's finding."""
+    """Return the first user cluster of a finding: a `Check` that a fleet's plan shows once for several clusters."""
     return finding.first_user_cluster or stored_texts.first_user_cluster(finding.name)
 
 
@@ -168,7 +174,10 @@ def reason_of_replicas(finding: Check) -> str:
     """Return the text of a fleet's finding, without its heading and up to its first command."""
     excerpt = finding.excerpt
     text = _up_to(finding.evidence, excerpt)
-    return text[excerpt[0] :] if excerpt else stored_texts.without_heading(text)
+    if excerpt is None:
+        return stored_texts.without_heading(text)
+    end_of_heading, _ = excerpt
+    return text[end_of_heading:]
 
 
 def why_of(etcd: SurveyedEtcd) -> Failure:
@@ -180,5 +189,5 @@ def _up_to(text: str, excerpt: Excerpt | None) -> str:
     """Return the text up to its first command, with an ellipsis if anything is cut."""
     if excerpt is None:
         return text and stored_texts.without_commands(text)
-    end = excerpt[1]
+    _, end = excerpt
     return f"{text[:end]}…" if end < len(text) else text

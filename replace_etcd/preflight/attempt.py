@@ -1,4 +1,7 @@
-"""One attempt of the preflight, and what an error means in it: a retry, or a refusal. No check gets this value."""
+"""One attempt of the preflight, which decides whether an error leads to a retry or to a refusal.
+
+Only stages and trials get a `PreflightAttempt`. Checks are pure functions, and must not have its tools.
+"""
 
 from dataclasses import dataclass
 
@@ -42,8 +45,9 @@ class PreflightAttempt:
     def raise_if_transient(self, error: Exception) -> None:
         """End this attempt if another one follows, and if the error says nothing about the etcd cluster.
 
-        That applies to an API server that is restarting or overloaded, to this worker's own rate limit (status 0), and
-        to an object that was re-created between two reads.
+        `is_busy` covers an overloaded API server and this worker's own rate limit. `Conflict` is an object that was
+        re-created between two reads, and `Unauthenticated` a credential that may be renewed by the next attempt. The
+        other errors are those of a connection, as while the API server restarts.
         """
         temporary = (Conflict, ConnectionLost, NotSent, Unreachable, Unauthenticated)
         if self.may_be_retried and (is_busy(error) or isinstance(error, temporary)):

@@ -95,13 +95,14 @@ class Attempt:
                 await self._update({"phase": phase, "furthest": phase})
             elif self.is_deferred:
                 await self.begin()
-            elif not self._is_running_out:
+            elif not self._is_running_out:  # otherwise the renewal below is the check
                 self._must_be_ours((await self.read())[1])
             if self._is_running_out and not self.namespace_is_gone:  # also after a slow response
                 await self._update({})
 
     @property
     def _is_running_out(self) -> bool:
+        """Whether too little of the lease is left by either clock: one can be set back, the other can stand still."""
         passed = timedelta(seconds=time.monotonic() - self._sent_at)
         left = min(self._until - datetime.now(UTC), self._lease - passed)
         return bool(self._lease) and left < LEFT_FOR_A_CHANGE
@@ -164,6 +165,7 @@ class Attempt:
             claim = {**self._claim(record), **(fields or {})}
             if keep_phase:
                 claim |= {"phase": record.phase, "furthest": record.furthest}
+            # If somebody has changed or deleted the record since the read, the loop reads and judges it again.
             with suppress(Conflict, RecordGone):
                 await self._write(config_map, record.model_copy(update=claim))
                 self.is_deferred = False
@@ -198,6 +200,7 @@ class Attempt:
         self.is_deferred = False
         if self._written is None:
             return
+        # A release that fails does no harm: the next attempt then waits for the lease to end.
         with suppress(ClusterError, Unreachable, LockLost, PreconditionFailed):
             await self._update({"attempt": ""}, lease=timedelta())
             self._tools.records[self._input.target.user_cluster] = self._written
@@ -320,6 +323,7 @@ class Attempt:
             if self._input.fence.phase in REVERSIBLE or self.is_deferred:
                 raise
         await self._must_still_run()
+        # A conflict means that another attempt has re-created the record first.
         with suppress(Conflict):
             manifest = new_record(self._tools, self._input)
             try:
@@ -347,6 +351,7 @@ class Attempt:
     async def _write(self, config_map: ConfigMap, record: Record, lease: timedelta | None = None) -> None:
         """Compare-and-swap: `Conflict` if the record has changed since `config_map` was read."""
         lease = self._lease if lease is None else lease
+        # The lease counts from before the request, so it ends here no later than a successor assumes.
         until, sent_at, now = datetime.now(UTC) + lease, time.monotonic(), now_of(self._tools.cluster)
         written = record.model_copy(update={"until": now + lease, "updated_at": now})
         manifest = config_map.with_fields({"data": record_data(self._tools, written)})
@@ -392,6 +397,7 @@ async def fenced(
         if writes_phase:
             await attempt.take_if_deferred()
     except (asyncio.CancelledError, OutcomeUnknown, Unreachable, TimeoutError):
+        # After these errors, a change that was sent may still take effect.
         if attempt.nothing_under_way:
             await attempt.end()
         raise

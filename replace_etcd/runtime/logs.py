@@ -114,8 +114,9 @@ def _is_json(log_format: str) -> bool:
 
 
 def _describe_error(_logger: Any, _method: str, event: EventDict) -> EventDict:
-    """Replace a traceback with the error's summary and its places, and say how to report a defect."""
+    """Replace a traceback with the error's summary and its places in the code. For a bug, say how to report it."""
     given = event.pop("exc_info", None)
+    # `exc_info` is True for the current exception, a tuple as from `sys.exc_info()`, or the exception itself.
     error = sys.exception() if given is True else given[1] if isinstance(given, tuple) else given
     if isinstance(error, BaseException):
         event["exception"], event["places"] = defects.summary_of(error), defects.places_of(error)
@@ -125,7 +126,7 @@ def _describe_error(_logger: Any, _method: str, event: EventDict) -> EventDict:
 
 
 def _report_lost_line(record: logging.LogRecord) -> None:  # noqa: ARG001 - as in `logging.Handler`
-    """Python's handlers would print a traceback for each line, as when the disk of the log is full."""
+    """Say once why logging fails, as on a full disk. Python's default would print a traceback for each lost line."""
     if error := sys.exception():
         _print_once(f"replace-etcd: a line was not logged: {defects.summary_of(error)}")
 

@@ -23,6 +23,7 @@ class NodeList:
         this_call = self._calls
         async with self._lock:
             if self._served_calls < this_call:
+                # Counted before the request: a caller that arrives during the request needs a newer list.
                 waiting = self._calls
                 self._nodes = await cluster.find(NODE)
                 self._served_calls = waiting

@@ -4,7 +4,8 @@ Payloads have the format of Temporal's own samples: `binary/encrypted`, AES-256-
 Unencrypted payloads can always be read, so that histories from before encryption was enabled stay readable.
 
 The inputs and results of steps, which are most of a history, are compressed first, in the format of the zlib codec in
-Temporal's Go SDK. The payloads of workflows, queries and updates are not compressed, so that any program can read them.
+Temporal's Go SDK. The payloads of workflows, queries and updates are not compressed, because other clients read them,
+and should need no codec for that unless encryption is enabled.
 """
 
 import json
@@ -71,13 +72,15 @@ class Encryption(PayloadCodec):
     def encrypt(self, payload: Payload) -> Payload:
         """Encrypt one payload with its metadata.
 
-        A step encrypts with the key of its input. If a heartbeat used a newer key, the next attempt could run on a
-        worker that does not have that key yet, and the SDK would fail the step permanently.
+        A step encrypts with the key of its input instead of the newest key, which may not have reached every worker.
+        Temporal passes an attempt's last heartbeat to the next attempt, and if that attempt's worker could not decrypt
+        the heartbeat, the SDK would fail the step permanently.
         """
         keys = self._keys.read() if self._keys else {}
         key_id = next(reversed(keys), "")
         if activity.in_activity():
             key_id = _key_of_input.get(key_id)
+        # There is no key file, or the step's input was not encrypted, or the input's key was removed from the file.
         if key_id not in keys:
             return payload
         nonce = os.urandom(NONCE_BYTES)
@@ -88,7 +91,9 @@ class Encryption(PayloadCodec):
         """Decrypt one payload if it is encrypted, then decompress it if it is compressed."""
         is_encrypted = payload.metadata.get("encoding") == ENCODING
         key_id = payload.metadata[KEY_ID].decode(errors="replace") if is_encrypted else ""
-        if not activity.in_activity():  # payloads that a step reads from other runs are not its input
+        # The SDK decodes a step's input in the step's task, but before `in_activity` becomes true. What is decoded
+        # later, such as the history of another run, is not the input.
+        if not activity.in_activity():
             _key_of_input.set(key_id)
         plain = self._opened(payload, key_id) if is_encrypted else payload
         try:
@@ -116,7 +121,10 @@ class Encryption(PayloadCodec):
 
 
 def data_converter(encryption: Encryption, *, encrypts: bool, compresses: bool = False) -> DataConverter:
-    """The data converter of every client; with `encrypts`, error messages are encrypted like other payloads."""
+    """Return the data converter of every client. `encrypts` says whether `encryption` has a key file.
+
+    A codec sees only payloads, so with `encrypts` the message and the stack trace of an error are moved into a payload.
+    """
     codec = Compression(encryption) if compresses else encryption
     converter = replace(pydantic_data_converter, payload_codec=codec)
     if not encrypts:
@@ -167,7 +175,10 @@ class Compression(PayloadCodec, WithSerializationContext):
 
 
 def compress(payload: Payload) -> Payload:
-    """Compress one payload with its metadata, unless it is as short as a summary or a heartbeat."""
+    """Compress one payload with its metadata, unless that saves nothing, or `decompress` would refuse the ratio.
+
+    A short payload, such as a step's summary or a heartbeat, stays as it is.
+    """
     size = payload.ByteSize()
     if size < SMALLEST_BYTES:
         return payload

@@ -221,5 +221,6 @@ class Questions(Asker):
     def _or_stopped(self, answered: Callable[[], bool]) -> Callable[[], bool]:
         """Extend the condition, so that a halt, a reset or a new request to stop also ends the wait."""
         seen = self._steps.interruptions
+        # Only a stop during this wait counts: past the point of no return, a run continues despite an earlier stop.
         before = seen.stops
         return lambda: answered() or seen.stops > before or seen.halted is not None or seen.is_reset()

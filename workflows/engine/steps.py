@@ -95,6 +95,7 @@ class _Fences:
         return fence
 
     def settle(self, fence: Fence) -> None:
+        """Note that a step has returned its result. A failed step stays unsettled, so later steps await its lease."""
         self._unsettled.remove(fence.generation)
 
 
@@ -268,6 +269,7 @@ class StepRunner:
         self, activity: Activity[InputT, ResultT], fields: dict[str, Any], phase: Phase | None = None
     ) -> InputT:
         """Build the input of a step, with the target and the next fence."""
+        # The fence needs `furthest` only to re-create a deleted record past the point of no return.
         furthest = Phase.PREFLIGHT if self.can_roll_back else self.furthest
         fence = self._fences.next(
             phase or self.phase,

@@ -1,7 +1,10 @@
 """The patch markers of the workflows, by the release that has brought them.
 
-Each predicate is true in a new run, and false while a history from before its change is replayed. Where a predicate is
-called is part of the history, too. Do not move a call, or reorder the operands around one.
+A predicate that is called outside a replay returns true, and writes its marker into the history. In a replay it returns
+whether the history has the marker, so it is false for a history from before its change. `first_task_is_reset` and
+`approval_follows_a_reset` use that to store a fact: outside a replay, `resets.py` calls them only after a reset.
+
+Where a predicate is called is part of the history, too. Do not move a call, or reorder the operands around one.
 docs/contributors/extending.md#patch-markers says when a change needs a marker.
 """
 
@@ -18,7 +21,8 @@ def _deprecated_patch(patch_id: str) -> Callable[[], None]:
     return lambda: workflow.deprecate_patch(patch_id)
 
 
-# Release 0.1.0. Every release writes these markers, so their old branches are gone.
+# Release 0.1.0. Every release writes these markers, so their old branches are gone. The calls stay, because a marker
+# is a command, and the stored histories have it at that point.
 mark_earlier_changes_inherited = _deprecated_patch("nothing-begun-is-forgotten")
 """Mark that the run takes responsibility for what earlier runs have changed or sent."""
 mark_left_alarm_disarmed = _deprecated_patch("disarm-left-alarm")
@@ -30,13 +34,16 @@ mark_approval_survives_a_recovered_node = _deprecated_patch("a-node-that-is-back
 mark_early_answer_deferred = _deprecated_patch("told-after-the-start")
 """Mark that an answer which arrives before the run's start event is audited after that event."""
 mark_command_after_background_task = _deprecated_patch("every-end-leaves-a-command")
-"""Mark that the end of a background task, or a cancellation, is followed by a command (`StepRunner._publish`)."""
+"""Mark that the end of a background task, or a cancellation, is followed by a command.
+
+A workflow task without a command can be replayed in another order; `StepRunner._publish` has the details.
+"""
 mark_unchanged_phase_not_upserted = _deprecated_patch("phase-is-told-once")
 """Mark that the search attribute of the phase is not upserted again when a step begins."""
 
 # Release 0.2.0
 second_removal_is_known = _patch("a-member-is-removed-in-its-turn")
-"""Whether the run distinguishes a member that failed after an earlier removal; it cannot be rolled back."""
+"""Whether the run notices that its member failed after another member's removal, which rules out a rollback."""
 second_removal_keeps_the_budget = _patch("the-budget-stays-after-a-removal")
 """Whether the strict PodDisruptionBudget stays while a second member is evicted."""
 second_removal_ignores_a_stop = _patch("no-way-back-is-finished")
@@ -72,7 +79,7 @@ undo_confirms_old_data = _patch("an-undo-looks-again")
 procedure_is_chosen = _patch("a-procedure-is-chosen")
 """Whether the preflight may choose the procedure in place."""
 budget_is_never_deleted = _patch("the-budget-is-never-deleted")
-"""Whether the runbook makes the PodDisruptionBudget strict and deletes the failed pod, instead of the budget."""
+"""Whether the runbook makes the PodDisruptionBudget strict and deletes the pod; it deleted the budget before."""
 members_are_handed_over = _patch("members-are-handed-over")
 """Whether the members that a recovery adds run in learner Pods, until all of them are voters."""
 
@@ -96,7 +103,7 @@ quota_replaces_defragmentation = _patch("a-higher-quota-replaces-a-defragmentati
 plan_is_confirmed = _patch("an-approval-is-for-one-plan")
 """Whether the engine plans again before the first step after a wait for a person, or after a reset."""
 reset_is_examined = _patch("a-reset-is-examined")
-"""Whether a run that was reset looks for the request to stop that it has forgotten."""
+"""Whether a run that was reset searches the discarded history for an `abort` or a cancellation, and obeys it."""
 
 # Release 0.8.0
 reset_restarts_the_run = _patch("a-reset-restarts-the-run")

@@ -30,17 +30,25 @@ with workflow.unsafe.imports_passed_through():
 
 OF_OWN_OBJECTS = (delete_recovery_pods, delete_recovery_record)
 """The compensations of a run that has only examined etcd."""
-INCOMPLETE = "the new members vote, and no voter was stopped that could not start again"
-"""What a rollback says if it has to leave an added member in a Pod of ours, for the next recovery to finish."""
+ACHIEVED_IF_INCOMPLETE = "the new members vote, and no voter was stopped that could not start again"
+"""Replaces "everything is restored" if a rollback has to leave an added member in its learner Pod.
+
+The result lists those Pods after this statement, and the next recovery hands the members over.
+"""
 
 
 async def roll_back(steps: Steps, *, after: Phase | None = None) -> None:
-    """Run the compensations that are due; `after` is the phase of an earlier run, whose changes are not known."""
+    """Run the compensations that are due.
+
+    `after` is the furthest phase of an earlier run, whose steps are not known. All compensations are then due if that
+    run may have changed etcd: if `after` is the procedure's `changes_in`, or if the procedure has no such phase.
+    """
     procedure = procedure_of(steps.target)
     also_due: Sequence[saga.Compensation[Steps]] = ()
     if after is not None and procedure.changes_in in (None, after):
         also_due = procedure.compensations
-    elif procedure.changes_in:  # a run that nobody has approved must restart no pod
+    elif procedure.changes_in:
+        # The other compensations may restart pods, and a run that ended before `changes_in` may not even be approved.
         also_due = OF_OWN_OBJECTS
     await saga.roll_back(steps, procedure.compensations, also_due=also_due)
 
@@ -48,7 +56,8 @@ async def roll_back(steps: Steps, *, after: Phase | None = None) -> None:
 async def roll_back_and_end(run: Run, error: Ended | Stopped | StepFailed) -> ReplacementResult:
     """Roll back a run that has switched no volume, and end it with the outcome that says what it had changed.
 
-    `report.fail` and `end_as_cancelled` raise. A run that has lost its record to another run does not roll back.
+    Only a dry run returns. `report.fail` and `end_as_cancelled` raise, so the first case that applies ends the run;
+    the last `return` is there for the linter. A run that has lost its record to another run does not roll back.
     """
     await run.notice_reset()
     lasting = _what_stays(run)
@@ -66,6 +75,7 @@ async def roll_back_and_end(run: Run, error: Ended | Stopped | StepFailed) -> Re
         run.report.fail(error.outcome, error.failure, *error.stays)
     if isinstance(error, Stopped):
         reset = run.resets.latest
+        # The run before a reset may have begun the switch. The result must then not say "everything is restored".
         is_left_switched = reset and reset.furthest in IRREVERSIBLE and not has_begun
         await run.report.end_as_cancelled(
             run.unchanged if is_left_switched else _restoration(run.steps, lasting)
@@ -77,7 +87,11 @@ async def roll_back_and_end(run: Run, error: Ended | Stopped | StepFailed) -> Re
 
 
 async def take_up(run: Run, unfinished: ResetExamined) -> None:
-    """After a reset, roll back what the record shows. Past the switch, an approved run has to finish instead."""
+    """Deal with the changes that the run has made before a reset, which only the record shows now.
+
+    Before the switch they are rolled back, and the caller plans again. A switch cannot be rolled back, so an approved
+    run has to finish it. `run.unchanged` is what the result says if the run ends before another change.
+    """
     if unfinished.furthest in IRREVERSIBLE:
         run.unchanged = "this run changed nothing, and the next recovery continues the switch"
         if run.questions.approved:
@@ -95,6 +109,7 @@ async def take_up(run: Run, unfinished: ResetExamined) -> None:
 
 def has_made_changes(run: Run) -> bool:
     """Whether the run has changed more than its own record and Pods, also before a reset."""
+    # Deleting kept data does not change etcd, so its failure is "refused"; `_what_stays` says what may be gone.
     is_deletion = run.request.action is Action.DELETE_OLD_DATA
     has_more_to_undo = run.steps.to_undo - {compensation.__name__ for compensation in OF_OWN_OBJECTS}
     return bool(has_more_to_undo or (_what_stays(run) and not is_deletion) or _forgotten_phase(run))
@@ -119,7 +134,7 @@ def _what_stays(run: Run) -> str:
 
 def _restoration(steps: Steps, lasting: str) -> Restoration:
     """Return the result's statement about the rollback: what stays, or that everything is restored."""
-    achieved = INCOMPLETE if steps.is_rollback_incomplete else lasting
+    achieved = ACHIEVED_IF_INCOMPLETE if steps.is_rollback_incomplete else lasting
     if achieved:
         return Restoration(achieved, steps.journal.leftovers, is_partial=True)
     return steps.journal.restoration
@@ -128,7 +143,8 @@ def _restoration(steps: Steps, lasting: str) -> Restoration:
 async def roll_back_or_close(steps: Steps, taken: RecoveryTakenOver, ended: str) -> list[Statement]:
     """For the janitor: roll back before the switch; after it, close the record. Return the result's statements.
 
-    The janitor never switches data, because that needs an approval.
+    The janitor never switches data, because that needs an approval. `ended` is the first statement, such as
+    "WORKFLOW_ID was ended from outside while stopping".
     """
     steps.retarget(taken.target)
     steps.inherit(Limits(), taken.previous_run_ids, taken.furthest)

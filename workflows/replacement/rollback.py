@@ -2,7 +2,7 @@
 
 Before the member's removal every change is rolled back. After the removal the best outcome is to finish, so the run
 restores what is safe to restore, and holds (docs/contributors/safety.md#stop-and-resume, rules 2 to 4). A run that has
-lost its record changes nothing any more.
+lost its record changes nothing any more. `report.fail` and `end_as_cancelled` raise, and so end the workflow.
 
 A run also holds while the failed member's node is not Ready, because etcd may still run there. The pod on that node is
 deleted by force only after a person has confirmed that the machine is off.
@@ -79,6 +79,7 @@ class Rollback(Holds):
         """Revert every change, and end the workflow as rolled back or cancelled."""
         stopped = isinstance(error, Stopped) or self._steps.stop_requested
         if isinstance(error, StepFailed) and error.lost_lock:
+            # The claim is the first change, so a run that could not claim the record has changed nothing.
             nothing_begun = error.name == "claim_replacement_record"
             outcome = Outcome.REFUSED if nothing_begun else Outcome.LEFT_INCOMPLETE
             self._report.fail(outcome, error.failure, GIVES_UP)
@@ -155,13 +156,17 @@ class Rollback(Holds):
             yield
 
     async def _give_up_on_nodes(self, _why: Situation, resolution: Resolution | None) -> NoReturn:
+        # Past the removal, the error below leads to a hold, which must not ask the same person again.
         if resolution and not self._steps.can_roll_back and versions.abandon_is_asked_once():
             self._abandoned = resolution
         why = f"{self._steps.target.node} is not Ready, and nobody answered `retry`"
         raise StepFailed("node", "NodeNotReady", why)
 
     def is_known_to_be_off(self, target: ReplacementTarget) -> bool:
-        """Whether somebody has confirmed that the node is off, and the node has not renewed its Lease since then."""
+        """Whether somebody has confirmed that the node is off, and the node has not renewed its Lease since then.
+
+        A renewed Lease or a new UID shows that the machine has run again. A node that was deleted since stays off.
+        """
         known = self._node_off[0] if self._node_off else None
         if known is None or known.node != target.node:
             return False

@@ -159,6 +159,39 @@ left=$(entries; logs)
 if [ -d "$old" ]; then cd "${{old%/*}}"; describe "${{old##*/}}" {DEFAULT_LOG}; fi
 """
 )
+"""The wipe. Its parts, from the top:
+
+Guards of both modes
+    The Pod must be the run's, and `STOPPED` must not exist: the run creates that file before the new member starts, so
+    a stale attempt cannot wipe the new member. Every path must lie on the volume and pass through no link, and nothing
+    may be mounted inside the data directory. `entries` lists what the wipe has to remove there, `logs` a separate log.
+
+The trial (`try`)
+    It makes calls that fail in any case, and reads *why* they fail. The `case` ignores the expected errors: "Not a
+    directory", "Is a directory" and "No such file". It reports the other errors about a quoted path, as in
+    `rmdir: 'db': Permission denied`, and those of `find`, `flock` and `sh`, which `[fs]*` matches.
+
+The lock
+    A running etcd locks its database, so the script refuses unless it gets that lock. `guard` refuses if `member/` has
+    another inode than expected, which means that a starting etcd has created it.
+
+Keeping the data (`$8`)
+    `keep` moves the files into `$old`, and `.complete` marks the end. A repetition completes an interrupted move.
+    If `.complete` exists, another `member/` is normally what a pod has written to the emptied directory, and is
+    deleted. But `-history` is asked for only after the run has examined this very `member/`, and has found that it may
+    be the only copy of some writes. So it is kept as well, with its inode in the directory's name.
+
+    A history gets the link `LAST_HISTORY`, and an empty subdirectory with the history's own name. In an image without a
+    shell, `observation/kept_data.py` can only test whether a path exists; the subdirectory shows where the link leads.
+
+The deletion
+    `member/` is renamed to `.replaced-TOKEN`. On a full disk even that can fail, if the directory has no room for the
+    longer name; the script then deletes the other entries, and tries again. Plain files are deleted next. Every other
+    directory is renamed like `member/`, so that the slow `rm -rf` works only on names that no etcd uses; a directory
+    that cannot be renamed is deleted in place. At the end nothing may be left, and the kept data is described.
+
+tests/unit/kubernetes/test_wipe_on_file_systems.py runs these cases on real file systems.
+"""
 # $1 the directory that keeps the old data. The new member runs beside it, so no other name is accepted.
 DELETE_OLD_DATA = compact(
     rf"""
@@ -182,6 +215,9 @@ def wipe_command(
     """Return the wipe command for a Pod that mounts the volume.
 
     `Mode.TRY` prints the inode of `member/`, if any. `Mode.WIPE` describes the directory that keeps the data, if any.
+
+    With `target.keeps_old_data` the data is set aside until the new member is verified. `keeps_history` takes
+    precedence, because it keeps the data for longer: under a name that only a person deletes.
     """
     old = old_data_directory(target) if target.keeps_old_data else ""
     old = old_data_directory(target) + HISTORY if keeps_history else old

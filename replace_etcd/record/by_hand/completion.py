@@ -100,11 +100,13 @@ class Completion(Steps):
     def disarm(self) -> list[Step]:
         """Return the step that disarms an alarm of the removed member, because etcd refuses writes during an alarm."""
         try:
+            # `alarm list` prints the ID in decimal.
             number = int(self.target.member_id, 16)
         except ValueError:
             return []
         has_alarms = f"""alarms=$(etcdctl_in {self.survivor} alarm list) && [ -n "$alarms" ] &&"""
         has_no_other_alarm = f"""! printf '%s\\n' "$alarms" | grep -qv '^memberID:{number} '"""
+        # `alarm disarm` disarms every alarm, so it runs only if no other member has one.
         disarm = f"if {has_alarms} {has_no_other_alarm}; then etcdctl_in {self.survivor} alarm disarm; fi"
         return [
             Step("Disarm an alarm of the old member.", [disarm], explanation="Usually no alarm is active.")
@@ -194,6 +196,7 @@ class Completion(Steps):
         """Run the activity's wipe script. The inode is read before the member list, so it cannot be a new member's."""
         target = self.target
         keeps = target.member_id in self.record.histories_to_keep
+        # `wipe_command` gets placeholders, which are then replaced by shell expressions that must not be quoted.
         words = {"UID": '"$uid"', "INODE": '"$inode"', "TOKEN": '"by-hand-$(date +%s)"', wipe.WIPE: '"$wipe"'}
 
         def in_pod(mode: wipe.Mode, inode: str) -> str:
@@ -311,6 +314,7 @@ class Completion(Steps):
             'wait_until has_old_flag "$1"\nwait_until healthy\n)'
         )
         first, *others = self.target.survivors
+        # `restart POD ID` moves the leadership to the first survivor; from that survivor itself, to the second.
         next_leader = {first.pod: others[0].member_id if others else first.member_id}
         calls = [
             command_line(["restart", pod, next_leader.get(pod, first.member_id)]) for pod in pods(self.target)

@@ -1,4 +1,7 @@
-"""The manual steps for a replacement in place. kubectl can roll back or hand over, but not create the learner Pod."""
+"""The manual steps for a replacement in place. kubectl can roll back or hand over, but not create the learner Pod.
+
+The commands call shell functions that `names.py` defines, such as `removed`, `voter`, `healthy`, `field` and `stop`.
+"""
 
 from replace_etcd.kubernetes.edits.stopped_pod import FINALIZER
 from replace_etcd.kubernetes.pods.learner_pod import learner_pod_name
@@ -37,6 +40,7 @@ class InPlaceSteps(Steps):
     def all(self, *, is_removed: bool) -> list[Step]:
         """Return the steps. They stop before any change if the old member is removed and no new member votes yet."""
         target = self.target
+        # `others` create the client Pod, if one is needed, and list the members; `check` depends on them.
         names, take_over, *others = self.begin()
         resume = command_line(
             ["replace-etcd", "--local", "take-over", target.user_cluster, "--reason", "WHY"]
@@ -44,21 +48,25 @@ class InPlaceSteps(Steps):
         why = f"only replace-etcd can continue, with a kubeconfig and without Temporal: {resume}, then start"
         possible = "removed && voter" if is_removed else "! removed"
         if is_removed and target.other_members:
+            # `voter` tests only the first of several new members, so the check always stops the script.
             possible = "false"
         check = Step("Make sure that kubectl is enough.", [f"{possible} || stop {quote(why)}"])
-        without = as_json({"metadata": {"$deleteFromPrimitiveList/finalizers": [FINALIZER]}})
+        remove_finalizer = as_json({"metadata": {"$deleteFromPrimitiveList/finalizers": [FINALIZER]}})
         release = Step(
             f"Let the StatefulSet create {', '.join(target.replicas)} again.",
             [
+                # Again, because a worker may have continued until the record was taken over.
                 check.commands[0],
                 f"{self.kubectl} delete pod {quote(learner_pod_name(target.replica))} --ignore-not-found",
                 *(
                     f"[ -z \"$(field pod {quote(pod)} '{{.metadata.finalizers}}')\" ] ||\n"
-                    f"  {self.kubectl} patch pod {quote(pod)} -p {without}"
+                    f"  {self.kubectl} patch pod {quote(pod)} -p {remove_finalizer}"
                     for pod in target.replicas
                 ),
                 *(["wait_until healthy"] if is_removed else []),
             ],
         )
+        # With `--new-volume`, the run may have left the Pod and the claim with which it tried the new volume.
         last = [*next_volume.discard(self), *self.restore_service(), *self.end(replaced=is_removed)]
+        # `check` precedes `take_over`, so that a script that stops there has not locked out the workers.
         return [names, *others, check, take_over, self.delete_utility_pod(), release, *last]

@@ -35,6 +35,7 @@ def basics(record: Record, namespace: str, settings: Settings) -> list[str]:
         # `second RECORD FIELD` prints a timestamp's seconds after a 1, because the shell would read "09" as octal.
         """second() { printf '%s\\n' "$1" | sed -n "s/^ \\"$2\\": .*T..:..:\\(..\\).*/1\\1/p" | grep .; }""",
         # The lease is shorter than a minute. Its length is known, but not how much is left by this machine's clock.
+        # `lease_has_ended` therefore waits for the whole length: `until` minus `updated_at`.
         'lease() ( r=$(record) && a=$(second "$r" updated_at) && b=$(second "$r" until) &&'
         " echo $(((b - a + 60) % 60)) )",
         'lease_has_ended() ( seconds=$(lease) && sleep "$seconds" )',
@@ -74,6 +75,7 @@ def _etcd_functions(target: ReplacementTarget, settings: Settings) -> list[str]:
         f"etcdctl_in() ( pod=$1; shift; {execute} )",
         f'members() ( for pod in {survivors}; do etcdctl_in "$pod" member list || exit 1; done )',
         # With authentication by certificate, a follower cannot forward `member promote`.
+        # So `leader` prints the pod of the leader, or else the first survivor.
         f'leader() ( for pod in {survivors}; do etcdctl_in "$pod" endpoint status -w json |'
         f' grep -q {quote(LEADS)} && echo "$pod" && exit; done; echo {first} )',
         f"voters() {{ etcdctl_in {first} member list | grep -c ', started, .*, false$'; }}",
@@ -83,7 +85,12 @@ def _etcd_functions(target: ReplacementTarget, settings: Settings) -> list[str]:
 
 
 def _member_functions(target: ReplacementTarget) -> list[str]:
-    """Return functions that find the new member by its name and peer URLs, and the old member by its ID."""
+    """Return functions that find the new member by its name and peer URLs, and the old member by its ID.
+
+    They match lines of `member list`, whose last column says whether the member is a learner:
+    `8e9e05c52164694d, started, etcd-1, PEER_URLS, CLIENT_URLS, false`. `removed` is about the old member. The others
+    are about any member with the replica's name or peer URL, which is the new member once the old one is removed.
+    """
     patterns = command_line([word for url in target.peer_urls for word in ("-e", url)])
     listed = 'seen=$(members) && [ -n "$seen" ] &&'
     return [

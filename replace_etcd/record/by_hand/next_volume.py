@@ -1,4 +1,7 @@
-"""The manual counterpart of `kubernetes/pods/next_volume.py`: give the trial's volume to the member, or free it."""
+"""The manual counterpart of `kubernetes/pods/next_volume.py`: give the trial's volume to the member, or free it.
+
+The *trial* is a claim and a Pod with which a run binds and mounts a member's new volume before the removal.
+"""
 
 from replace_etcd.kubernetes.pods.next_volume import WAS_RESERVED
 from replace_etcd.kubernetes.pods.volume_trial import volume_trial_name
@@ -24,6 +27,7 @@ def discard(steps: Steps) -> list[Step]:
     keep = _patch(_reserved_for(target.trial_claim) | {"metadata": {}})
     uid = """$(field pv "$volume" '{.spec.claimRef.uid}')"""
     # A volume whose name contains the claim's UID was provisioned for the trial, and is deleted with the claim.
+    # Without a UID the pattern is `/`, which no name contains.
     prepare = f'uid={uid}\ncase $volume in\n*"${{uid:-/}}"*) {delete_with_claim} ;;\n*) {keep} ;;\nesac'
     was_reserved = f"""field pv "$volume" '{{.metadata.annotations.{WAS_RESERVED}}}'"""
     free = (
@@ -52,6 +56,7 @@ def _for_each_volume(steps: Steps, command: str) -> str:
 
 
 def _reserved_for(claim: str) -> dict[str, object]:
+    # The nulls delete those fields. A `claimRef` without a UID reserves the volume for the next claim of that name.
     reference = {"name": claim, **dict.fromkeys(("apiVersion", "kind", "uid", "resourceVersion"))}
     return {"metadata": {"annotations": {WAS_RESERVED: None}}, "spec": {"claimRef": reference}}
 

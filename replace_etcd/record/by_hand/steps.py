@@ -2,6 +2,8 @@
 
 They are the workflow's steps and compensations, written as shell commands. Each step reads the current state (member
 lists, flags, object names) and skips what is already done (docs/symptoms/temporal-is-lost.md).
+
+The commands in this package call shell functions that `names.py` defines, such as `field`, `members` and `stop`.
 """
 
 import json
@@ -55,6 +57,7 @@ class Steps:
         self.survivor = quote(target.survivors[0].pod)
         self.replica = quote(target.replica)
         self.utility = quote(utility_pod_name(target, settings))
+        # False if the runbook does not edit the flag, and changes only the update strategy.
         self.has_flag = target.flag.original != target.flag.existing
 
     def begin(self) -> list[Step]:
@@ -149,6 +152,7 @@ class Steps:
                 f"[ -n \"$(field {pdb} '{{.metadata.name}}')\" ] ||",
                 fed(f"{self.kubectl} create", backup.manifest),
             ]
+            # In a merge patch, null deletes our `maxUnavailable: 0` if the original had no such field.
             spec = {"maxUnavailable": None} | DisruptionBudget(backup.manifest).spec
             spec.pop("selector", None)
             undo = f"{self.kubectl} patch {pdb} --type=merge -p {as_json({'spec': spec})}"
@@ -176,6 +180,7 @@ class Steps:
         flag = self.target.flag
         if not needs_copy(target):
             return []
+        # The manifest is cut after `"data": `. The shell appends the original's edited data, and the last brace.
         manifest = json.dumps({**copy_of(ConfigMap(), target).json, "data": None}).removesuffix("null}")
         key = flag.config_map_key.replace(".", r"\.")  # it has no other character that sed would interpret
         edits = [

@@ -2,8 +2,9 @@
 
 A Pod's temporary space ends with the Pod. The worker's copy stays as a backup, and can be sent to a new Pod.
 
-`SOURCE` is the path of the snapshot from which all members are restored; any other snapshot is of the members that
-still run. `target.token` names this recovery, and ends with the last 8 characters of the run's ID.
+A copy's name ends with `-recovery.db` for the snapshot from which all members are restored (`SOURCE`), and with
+`-running.db` for a backup of the members that still run. The name and its folder have `target.token[-8:]`, which is the
+end of the run's ID.
 """
 
 import asyncio

@@ -99,6 +99,7 @@ rm -rf "$work"/partial-*
 [ ! -O "$work" ] || chmod go+w "$work"
 """
 # Gives the restored directory $1 to etcd's user, and renames it to `new`. $2 is the new member ID, or empty.
+# etcd's user is the first owner other than root among the restored data, the old data and the data directory.
 FINISH = r"""
 [ -z "$2" ] || echo "$2" >"$1/member_id"
 for owned in "$1/member" "$data/member" "$data"; do
@@ -127,6 +128,9 @@ head -c "$3" | { dd bs=1 seek="$2" count=0 conv=notrunc 2>/dev/null; cat; } 1<>"
 """
 # Moves the present data to $1, and then the data of $2 into its place. The other arguments are pairs of a name and a
 # path. The file `moved` separates the two halves, so that a repetition never moves the new data aside.
+# The switch passes `old new`, and each pair is like `member DATA/member`; `each` calls a function for every pair.
+# Nothing is deleted or overwritten: if an etcd has re-created a path meanwhile, that path is moved aside, too, with
+# the time in its name. `flock` only tests that no etcd has the database open.
 EXCHANGE = r"""
 aside=$work/$1 next=$work/$2
 shift 2
