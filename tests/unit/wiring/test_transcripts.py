@@ -13,7 +13,6 @@ TESTED_ELSEWHERE = {
     "discover_etcd",
     "survey_etcd",
     "examine_reset",
-    "check_approval",
     "request_cancellation",
     *REPORTING,
 }

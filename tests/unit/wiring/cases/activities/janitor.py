@@ -3,15 +3,17 @@
 from datetime import timedelta
 
 from replace_etcd.kubernetes.cluster import NODE, PDB
+from replace_etcd.models.janitor import JanitorAction, Restored
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Backup
 from replace_etcd.models.result import Outcome
 from replace_etcd.temporal.runs import Chain
 from tests.support.scripted.script import TARGET
 from tests.unit.wiring.memory_cluster import NOW
-from tests.unit.wiring.situations.cluster import BUDGET
+from tests.unit.wiring.situations.cluster import BUDGET, NAMESPACE
 from tests.unit.wiring.situations.replacement import BACKUP, by_hand, during, in_place, of_earlier_run, strict
-from tests.unit.wiring.world import answers, both, cases, gone, inputs, no_record, put, record, run_is
+from tests.unit.wiring.transcript import Named
+from tests.unit.wiring.world import InTurn, answers, both, cases, gone, inputs, no_record, put, record, run_is
 
 interrupted = both(
     of_earlier_run,
@@ -47,6 +49,7 @@ CASES = [
             "a person has it": [by_hand],
             "a person has taken it from us": [record(first_run_id="run"), by_hand],
             "it is gone": [no_record],
+            "our own has no plan": [record(first_run_id="run", target=None)],
         },
     ),
     *cases(
@@ -69,6 +72,17 @@ CASES = [
             "its run was a janitor": [run_is(Chain.RUNNING, "earlier"), record(workflow_id="workflow")],
             "it has an outcome": [record(outcome=Outcome.LEFT_INCOMPLETE)],
             "a person has it": [by_hand],
+            "a recovery has a record, too": [
+                inputs(with_recoveries=True),
+                answers(
+                    {
+                        "JanitorActivities._records": InTurn([], [Named("its record")]),
+                        "JanitorActivities._classify": Restored(
+                            user_cluster=NAMESPACE, verdict=JanitorAction.INTERRUPTED
+                        ),
+                    }
+                ),
+            ],
         },
     ),
     *cases(

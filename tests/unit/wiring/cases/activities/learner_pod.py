@@ -1,6 +1,7 @@
 """The cases of the steps in `activities/learner_pod.py`."""
 
 from replace_etcd.kubernetes.cluster import POD
+from replace_etcd.kubernetes.objects import NotFound
 from replace_etcd.kubernetes.pods.rehearsal_pod import rehearsal_pod_name
 from replace_etcd.kubernetes.pods.wrapper import Wrapper
 from replace_etcd.models.errors import NotYet
@@ -124,6 +125,10 @@ CASES = [
                 answers({"gate.is_unused": False}),
             ],
             "the failed pod is gone": [gone(POD, REPLICA)],
+            "the other member's volume is not known": [
+                target(other_members=[OTHER]),
+                answers({"Rehearsal.wrapper": WRAPPER}, with_own_volume=NotFound("no volume")),
+            ],
         },
     ),
 ]

@@ -6,6 +6,7 @@ from replace_etcd.models.phase import Phase
 from tests.unit.wiring.situations.cluster import NAMESPACE, annotated, new_pod
 from tests.unit.wiring.situations.replacement import (
     CONFLICT,
+    FORBIDDEN,
     NODE_2,
     cordoned,
     during,
@@ -75,6 +76,11 @@ CASES = [
             "it is only tainted": [annotated(NODE, NODE_2, {HOLDER_PREFIX + NAMESPACE: None}), tainted],
             "it was created again": [other_node],
             "it was deleted": [gone(NODE, NODE_2)],
+            "another node may not be released": [
+                resumed,
+                annotated(NODE, "node-3", {HOLDER_PREFIX + NAMESPACE: "cordoned"}),
+                answers(release_node=FORBIDDEN),
+            ],
         },
     ),
     *cases(

@@ -207,6 +207,10 @@ CASES = [
             "the voters still do not answer": [attempt(9), answers(ask_voters=NotYet("no answer"))],
             "the record is deleted meanwhile": [attempt(9), answers(mount=RECORD_GONE)],
             "the volume cannot be mounted": [answers(mount=NO_MOUNT)],
+            "somebody else has added a learner": [
+                voters_are(*SURVIVORS, LEARNER),
+                answers(remove_leftovers=[]),
+            ],
         },
     ),
     *cases(

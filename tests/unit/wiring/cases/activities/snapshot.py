@@ -1,8 +1,10 @@
 """The cases of the steps in `activities/snapshot.py`."""
 
+import asyncio
 from contextlib import nullcontext
 from pathlib import Path
 
+from activities.snapshot import WAITING_SECONDS
 from replace_etcd.kubernetes.cluster import POD
 from replace_etcd.models.errors import NotStarted, OutcomeUnknown
 from replace_etcd.models.failure import Failure
@@ -93,6 +95,11 @@ CASES = [
                         )
                     }
                 ),
+            ],
+            "it takes long": [
+                answers(
+                    {"SnapshotInPod.finish": lambda *_: asyncio.sleep(WAITING_SECONDS + 1, (2**20, True))}
+                )
             ],
         },
         refused={

@@ -260,5 +260,17 @@ CASES = cases(
             child_of(node_down=NodeDown(by="ann"), lost_lease="then"),
             results(preflight=plan_with(node="node-2", node_ready=False, pod_uid="uid-1")),
         ],
+        "release 0.7.0 finds the node Ready again": [
+            release_0_7,
+            dead,
+            person("approve", "retry"),
+            results(preflight=InTurn(preflight, preflight, plan_with(node_ready=True, node_lease="now"))),
+        ],
+        "release 0.7.0 finds that the old data is to be kept": [
+            release_0_7,
+            results(
+                take_node=NodeTaken(waited=True), preflight=InTurn(preflight, plan_with(keeps_old_data=True))
+            ),
+        ],
     },
 )

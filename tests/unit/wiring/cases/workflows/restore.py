@@ -1,5 +1,7 @@
 """The cases of a restore, of its undo, and of the deletion of kept data."""
 
+import asyncio
+
 from replace_etcd.models import changed
 from replace_etcd.models.etcd_diagnosis import Cure
 from replace_etcd.models.phase import Phase
@@ -15,7 +17,7 @@ from replace_etcd.models.recovery_steps import (
 )
 from replace_etcd.models.repair import Repair
 from replace_etcd.models.reset import ResetExamined
-from replace_etcd.models.steps import StepResult
+from replace_etcd.models.steps import SnapshotTaken, StepResult
 from tests.unit.wiring.in_memory_temporal import Fails, meanwhile, person, planned, request, results
 from tests.unit.wiring.runs import SWEEPS, cases, disturbed_by, release_0_7
 from tests.unit.wiring.situations.cluster import FIRST, LAST, SNAPSHOT, TO_COPY
@@ -174,12 +176,12 @@ CASES = [
             "a reset finds the record of an earlier run": [
                 meanwhile(stop_clients="reset"),
                 results(examine_reset=ResetExamined(furthest=Phase.STOPPING, previous_run_ids=["earlier"])),
-                person("approve", "decline"),
+                person("approve", "nothing"),
             ],
             "a reset has forgotten the approval and the switch": [
                 meanwhile(examine_data="reset"),
                 results(examine_reset=ResetExamined(furthest=Phase.SWITCHING)),
-                person("decline"),
+                person("nothing"),
             ],
             "a reset comes after the end": [
                 meanwhile(stop_clients="reset"),
@@ -245,6 +247,27 @@ CASES = [
                 results(
                     find_switched_volumes=SwitchedVolumes(pods=[LAST]),
                     stop_members=InTurn(StepResult(), StepResult(), Fails("Moved")),
+                ),
+            ],
+            "that copy is slow": [
+                copies_later,
+                results(copy_snapshot=lambda *_: asyncio.sleep(60, SnapshotTaken(snapshot=SNAPSHOT))),
+            ],
+            "a reset forgets that copy": [copies_later, meanwhile(start_members="reset")],
+            "the writes since the first check are set aside": [
+                switch_is_retried,
+                person("retry"),
+                results(
+                    find_switched_volumes=SwitchedVolumes(pods=[LAST]),
+                    confirm_source=InTurn(SourceConfirmed(fingerprints={FIRST: "log"}), Fails("Moved")),
+                ),
+            ],
+            "a node is lost after a volume is switched": [
+                switch_is_retried,
+                person("off"),
+                results(
+                    find_switched_volumes=SwitchedVolumes(pods=[LAST]),
+                    observe_members=MembersObserved(members=[LOST]),
                 ),
             ],
         },

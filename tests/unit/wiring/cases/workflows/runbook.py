@@ -237,6 +237,16 @@ CASES = [
                 target(drain_mode="replica"),
             ],
             "the request has its own limits": [request(limits={"hold": 60}), meanwhile(add_member=Fails())],
+            "it is aborted during the plan": [meanwhile(preflight="abort")],
+            "it is aborted during the plan of a resumed run": [
+                resumes(Phase.CLEANING),
+                results(preflight=disturbed_by("abort", preflight)),
+            ],
+            "a reset comes after the removal, and the plan refuses once": [
+                meanwhile(add_member="reset"),
+                results(preflight=InTurn(preflight, REFUSES, preflight)),
+                person("retry"),
+            ],
         },
     ),
     *cases(
