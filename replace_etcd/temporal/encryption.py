@@ -77,12 +77,12 @@ class Encryption(PayloadCodec):
         the heartbeat, the SDK would fail the step permanently.
         """
         keys = self._keys.read() if self._keys else {}
-        key_id = next(reversed(keys), "")
-        if activity.in_activity():
-            key_id = _key_of_input.get(key_id)
-        # There is no key file, or the step's input was not encrypted, or the input's key was removed from the file.
-        if key_id not in keys:
+        newest = next(reversed(keys), "")
+        key_id = _key_of_input.get(newest) if activity.in_activity() else newest
+        if not (keys and key_id):  # there is no key file, or the step's input was not encrypted
             return payload
+        if key_id not in keys:  # somebody has removed the input's key while the step runs
+            key_id = newest
         nonce = os.urandom(NONCE_BYTES)
         data = nonce + AESGCM(keys[key_id]).encrypt(nonce, payload.SerializeToString(), None)
         return Payload(metadata={"encoding": ENCODING, KEY_ID: key_id.encode()}, data=data)

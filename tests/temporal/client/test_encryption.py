@@ -2,6 +2,7 @@
 
 import asyncio
 import base64
+import contextvars
 import os
 from datetime import timedelta
 from types import SimpleNamespace
@@ -12,6 +13,7 @@ from temporalio.api.common.v1 import Payload
 from temporalio.client import WorkflowHistory
 from temporalio.common import RetryPolicy
 from temporalio.exceptions import ApplicationError
+from temporalio.testing import ActivityEnvironment
 from temporalio.worker import UnsandboxedWorkflowRunner, Worker
 
 from replace_etcd.audit.history_import import InvalidHistory, events_of
@@ -49,6 +51,17 @@ def test_the_last_key_encrypts_and_each_decrypts(keys):
     after = encryption.encrypt(one)
     assert [key_of(before), key_of(after)] == ["old", "new"]
     assert [encryption.decrypt(each) for each in (before, after, one)] == [one] * 3
+
+
+def test_step_whose_key_is_removed_meanwhile_uses_the_newest_key(keys):
+    encryption = Encryption(KeyFile(keys))
+
+    def run_step():
+        encryption.decrypt(encryption.encrypt(Payload(data=b"input")))
+        keys.write_text(line("newest"))
+        return ActivityEnvironment().run(encryption.encrypt, Payload(data=b"result"))
+
+    assert key_of(contextvars.copy_context().run(run_step)) == "newest"
 
 
 def test_error_names_the_id_of_a_missing_key(keys):
