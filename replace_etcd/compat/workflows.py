@@ -296,6 +296,7 @@ NAMES = OldNames(
             "undo_with": _Saga.undo_with,
             "roll_back": _Saga.roll_back,
             "rest_safely": _Saga.rest_safely,
+            "survivors_guarded": lambda self: self.watchdog_of_survivors(),
             "start_guard": _Saga.start_guard,
             "end_guard": _Saga.end_guard,
             "request_cancellation": _Saga.request_cancellation,

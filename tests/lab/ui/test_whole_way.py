@@ -38,7 +38,8 @@ async def whole_way(product, user_cluster):
         asked = await incident.notice("waiting_for_approval")
         assert asked["link"] == ann.url
         await follow(bob, asked["link"], incident.secrets["bob"])
-        await expect(bob.get_by_text(asked["commands"][0], exact=True)).to_be_visible()
+        await expect(bob.get_by_role("button", name="Approve")).to_be_enabled()
+        await expect(bob.get_by_text(asked["commands"][0])).to_have_count(0)  # `ann` could type that, too
         assert await height_of(bob) < 2200, "less than three screens, with every warning"
         await bob.get_by_label("Comment").fill("the disk is gone")
         await press(bob, "Approve")

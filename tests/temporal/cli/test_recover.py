@@ -51,8 +51,8 @@ async def test_confirm_approves_and_the_plan_and_the_outcome_are_shown(
         "etcd takes writes",
         "3 of 3 voters are healthy; 1 more may fail",
         "recovered: the data of kube-etcd-2 is restored at revision 512",
-        "kept data on the volume of kube-etcd-2: 128.0 MiB, set aside on 2026-03-01",
         "the snapshot of the source is /snapshots/recovery.db on worker-1",
+        "kept data on the volume of kube-etcd-2: 128.0 MiB, set aside on 2026-03-01",
         "next: restart every client that caches data, also outside this cluster.",
     ]
     assert [line for line in lines if len(line) > 80 and " s  " not in line] == []
