@@ -18,7 +18,7 @@ from replace_etcd.etcd.sample import comparison
 from replace_etcd.etcd.sample.reads import ABSENT_KEY, BUDGET_BYTES, HASH_VALUES, Compacted, Readers
 from replace_etcd.kubernetes.cluster import POD, CommandResult
 from replace_etcd.kubernetes.objects import Pod
-from replace_etcd.models.errors import NotSent, NotStarted
+from replace_etcd.models.errors import NotSent, NotStarted, NotYet
 
 PLACE = SimpleNamespace(user_cluster="shop", container="etcd")
 MIB = 2**20
@@ -255,10 +255,26 @@ async def test_large_first_value_is_fetched_once_and_leaves_room_for_the_newest_
     assert etcd.reads == ["[1]@22", "[1]@20:keys", "events@21", "/b/[1]@22"]
 
 
+async def test_two_values_that_just_fit_into_one_answer_are_fetched():
+    member = with_values(comparison.ANSWER_BYTES // 2)
+    etcd = Etcd(member, member)
+    await etcd.compare()
+    assert etcd.reads[1] == "[2]@19"
+
+
+async def test_no_further_range_is_read_once_the_budget_is_spent(monkeypatch):
+    monkeypatch.setattr(Readers, "room_for_values", 0)
+    member = directories(20)
+    etcd = Etcd(member, member)
+    await etcd.compare()
+    assert [read for read in etcd.reads if read.startswith("/")] == []
+
+
 async def test_keys_are_compared_without_values_that_are_too_large_and_the_agreement_says_so():
     member = with_values(1, 5 * MIB)
     etcd = Etcd(member, member)
-    assert "some without their values" in (await etcd.compare()).agreement
+    covered = " and 8 of 22 keys (some without their values, which were too large to fetch)"
+    assert (await etcd.compare()).agreement == EQUAL + covered
     assert etcd.reads[1:] == ["[8]@14", "[8]@14:keys"]
     difference = (await Etcd(member, other(member, "/a/1=", "/a/2=")).compare()).difference
     assert difference.measure == "the key '/a/1'"
@@ -302,7 +318,20 @@ async def test_no_verdict_is_given_if_a_retry_can_read_more(member, error, said)
         await Etcd(member, member).compare()
 
 
-async def test_slow_member_does_not_hide_a_member_that_has_skipped_writes():
+def with_slow_member():
+    """Member b has skipped writes. Member c had b's revision at first, and has caught up since."""
     etcd = Etcd(USUAL, Member("/a/1 /a/2"))
     etcd.members["c"], etcd.received["c"], etcd._ranges["c"] = Member(status={"revision": 3}), 0, 0
-    assert (await etcd.compare()).difference.readings == {"a": "5", "b": "3", "c": "5"}
+    return etcd
+
+
+async def test_slow_member_does_not_hide_a_member_that_has_skipped_writes():
+    difference = (await with_slow_member().compare()).difference
+    assert difference.readings == {"a": "5", "b": "3", "c": "5"}
+    assert difference.reached == {"a": 5, "b": 3, "c": 5}
+
+
+async def test_no_verdict_is_given_while_a_slow_member_hides_the_gap(monkeypatch):
+    monkeypatch.setattr(comparison, "COUNT_TRIES", 1)
+    with pytest.raises(NotYet, match=r"^the revisions differ: 5 in a, 3 in b, 5 in c$"):
+        await with_slow_member().compare()
