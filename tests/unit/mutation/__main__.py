@@ -6,6 +6,7 @@ so one session of pytest tests all mutants here.
 
 import argparse
 import inspect
+import logging
 import sys
 import tomllib
 import warnings
@@ -104,6 +105,7 @@ def main():
     # A failing property of Hypothesis would be shrunk, and stored for the next `make test`.
     tables = ["-k", "not is_hypothesis_test"]
     warnings.filterwarnings("ignore", "coroutine .* was never awaited")  # left by the mutants of a call
+    logging.disable()  # asyncio would log each task that a mutant has broken
     return pytest.main([*PYTEST, *PLUGINS, *tables, *files], plugins=[MutationLoop(names)])
 
 
