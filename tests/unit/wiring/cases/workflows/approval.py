@@ -272,5 +272,6 @@ CASES = cases(
                 take_node=NodeTaken(waited=True), preflight=InTurn(preflight, plan_with(keeps_old_data=True))
             ),
         ],
+        "it is aborted before a second removal": [person("abort"), target(follows_earlier_removal=True)],
     },
 )
