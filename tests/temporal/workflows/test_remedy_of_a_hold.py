@@ -87,7 +87,7 @@ async def test_pod_that_cannot_be_scheduled(scripted, cluster, in_place, failing
 
 
 async def test_commands_come_from_the_remedy_and_never_from_the_words_of_kubernetes(scripted, cluster):
-    cluster.objects["events", "quota"] = {"type": "Warning", "message": QUOTA}
+    cluster.objects["events", "quota"] = {"type": "Warning", "reason": "FailedCreate", "message": QUOTA}
     scripted.script.errors["promote_member"] = await error_of_the_wait(cluster)
     run = await guarded(scripted)
     progress = await asked(run)
@@ -101,7 +101,7 @@ async def test_commands_come_from_the_remedy_and_never_from_the_words_of_kuberne
 
 
 async def test_recovery_whose_member_has_no_pod(scripted, cluster):
-    cluster.objects["events", "quota"] = {"type": "Warning", "message": QUOTA}
+    cluster.objects["events", "quota"] = {"type": "Warning", "reason": "FailedCreate", "message": QUOTA}
     member = await waiting.PodWatch(cluster.tools(), TARGET).diagnosis(TARGET.replica, at_once=True)
 
     async def verify():
