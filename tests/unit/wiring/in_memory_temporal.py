@@ -8,6 +8,7 @@ import inspect
 import logging
 import sys
 from collections import Counter
+from contextvars import ContextVar
 from dataclasses import dataclass
 from datetime import timedelta
 from unittest.mock import patch
@@ -17,6 +18,7 @@ from temporalio.exceptions import ActivityError, ApplicationError, CancelledErro
 
 from replace_etcd.models.errors import ALWAYS_FINAL, FINAL
 from replace_etcd.models.phase import Phase, further
+from replace_etcd.models.shown_question import question_id, update_id
 from replace_etcd.models.steps import StepResult
 from replace_etcd.steps.step import options_of
 from tests.support.scripted.declared import REPORTING
@@ -29,6 +31,7 @@ from workflows.engine.steps import StepRunner
 ENDLESS = object()
 """The result of a step that runs until it is cancelled."""
 MOST_STEPS = 200
+_UPDATE = ContextVar("update", default=None)
 ANSWERS = {
     "approve": ("approve", {"approver": "ann", "confirm": "kube-etcd"}),
     "approve another etcd": ("approve", {"approver": "ann", "confirm": "other"}),
@@ -70,7 +73,7 @@ class Run:
         """The furthest phase in the record, if there is a record."""
         self.result = None
         self._seed, self._cancellation, self._run_id = 1, None, "run"
-        self._generation = -1
+        self._generation, self._handlers = -1, 0
         self._conditions, self._calls, self._last = {}, Counter(), {}
 
     def run(self, case, disturbances=None):
@@ -103,9 +106,9 @@ class Run:
             "upsert_search_attributes",
         )
         return dict.fromkeys(ignored, lambda _: None) | {
-            "all_handlers_finished": lambda: True,
+            "all_handlers_finished": lambda: not self._handlers,
             "cancellation_reason": lambda: self._cancellation,
-            "current_update_info": lambda: None,
+            "current_update_info": _UPDATE.get,
             "get_external_workflow_handle": lambda _: Named("parent", signal=self._signal),
             "info": self._info,
             "logger": logging.getLogger(__name__),
@@ -133,7 +136,8 @@ class Run:
         )
 
     async def _run(self):
-        self.instance = self.workflow()
+        takes_input = inspect.signature(self.workflow).parameters
+        self.instance = self.workflow(self.request, *self.arguments) if takes_input else self.workflow()
         self._task = asyncio.create_task(self.instance.run(self.request, *self.arguments))
         try:
             self.result = await self._task
@@ -177,6 +181,10 @@ class Run:
                 timeout.total_seconds() if isinstance(timeout, timedelta) else timeout
             ):
                 await future
+        except TimeoutError:
+            if answering:
+                self._note("> the time is up")
+            raise
         finally:
             del self._conditions[future]
         del answering
@@ -199,22 +207,50 @@ class Run:
         await self.happen(answer)
 
     async def happen(self, what):
-        """Let somebody answer, cancel or reset the workflow, or say nothing."""
+        """Let somebody answer, cancel or reset the workflow, or say nothing.
+
+        Events that are joined by ` & ` arrive in one workflow task. An answer is an update, unless `, by signal`
+        follows. `, on this page` and `, on an earlier page` bind the update to a question.
+        """
         self._note(f"> {what}")
+        if " & " in what:
+            await asyncio.gather(*map(self._happen, what.split(" & ")))
+        else:
+            await self._happen(what)
+
+    async def _happen(self, what):
         if what == "cancel":
             self._cancel()
         elif what == "reset":
             self._seed += 1
             self._run_id = "reset"
+        elif what == "only the run ID shows a reset":
+            only_the_run_id_shows_a_reset(self)
+        elif what in ANSWERS:
+            await self._send(*ANSWERS[what])
         elif what != "nothing":
-            name, data = ANSWERS[what]
-            if "confirm" not in getattr(self.workflow.ANSWERS[name], "model_fields", ()):
-                data = {key: value for key, value in data.items() if key != "confirm"}
-            try:
-                self.instance.validate_update(name, data)
-                await getattr(self.instance, name)(data)
-            except ApplicationError as error:
-                self._note(f"rejects the answer: {brief(error.message)}")
+            answer, _, channel = what.rpartition(", ")
+            await self._send(*ANSWERS[answer], channel)
+
+    async def _send(self, name, data, channel=""):
+        if "confirm" not in getattr(self.workflow.ANSWERS[name], "model_fields", ()):
+            data = {key: value for key, value in data.items() if key != "confirm"}
+        if channel == "by signal":
+            getattr(self.instance, f"_{name}_by_signal")(data)
+            if why := self.instance.progress().rejected_signal:
+                self._note(brief(why))
+            return
+        if channel:
+            deadline = {"on this page": self.instance.progress().deadline, "on an earlier page": NOW}[channel]
+            _UPDATE.set(Named("", id=update_id(question_id(deadline), "1")))
+        self._handlers += 1
+        try:
+            getattr(self.instance, f"_validate_{name}")(data)
+            await getattr(self.instance, name)(data)
+        except ApplicationError as error:
+            self._note(f"rejects the answer: {brief(error.message)}")
+        finally:
+            self._handlers -= 1
 
     def _cancel(self):
         self._cancellation = "cancelled"
@@ -226,6 +262,7 @@ class Run:
     async def _start_child(self, kind, *arguments, args=(), id, **options):
         self._note(f"starts {kind} {id} {brief([*arguments, *args])}, {options['parent_close_policy'].name}")
         child = asyncio.create_task(self._play(kind, Named("", id=id)))
+        child.add_done_callback(lambda _: self._note(f"{id} ends"))
         child.first_execution_run_id = id
         return child
 
@@ -350,6 +387,10 @@ def planned(**fields):
 
 def person(*answers):
     return lambda run: run.person.extend(answers)
+
+
+def only_the_run_id_shows_a_reset(run):
+    run._run_id = "reset"
 
 
 def without_markers(*markers):

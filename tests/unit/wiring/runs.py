@@ -1,5 +1,6 @@
 """A case of a workflow. In a *sweep*, each step of the usual case in turn is disturbed."""
 
+import asyncio
 from dataclasses import dataclass
 
 from replace_etcd.models.reset import ResetExamined
@@ -59,10 +60,12 @@ def cases(subject, *usual, also=None, sweeps=("fails", "is aborted")):
     ]
 
 
-def disturbed_by(event, result):
+def disturbed_by(event, result, *, seconds=0):
     """Return the result of one turn of a step, during which somebody resets the workflow, or sends an answer."""
 
     async def disturbed(run, input):
+        if seconds:
+            await asyncio.sleep(seconds)
         await run.happen(event)
         return result(run, input)
 

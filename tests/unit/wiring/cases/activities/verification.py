@@ -46,6 +46,10 @@ CASES = cases(
         "the new member is removed": [answers(read_health=replace(HEALTH, members=[*SURVIVORS]))],
         "the hashes differ": [answers(read_health=DIFFERING), attempt(3)],
         "the hashes still differ": [answers(read_health=DIFFERING), attempt(4)],
+        "only one survivor is read, so nobody is outvoted": [
+            answers(read_health=replace(DIFFERING, readings={FIRST: "1", REPLICA: "2"})),
+            attempt(4),
+        ],
         "a sample differs": [answers(read_health=replace(DIFFERING, has_different_sample=True))],
         "the new member is a learner": [answers(read_health=replace(HEALTH, members=[*SURVIVORS, LEARNER]))],
         "the old member is listed": [answers(read_health=replace(HEALTH, members=[*SURVIVORS, OLD, NEW]))],

@@ -4,9 +4,16 @@ import asyncio
 
 from temporalio.exceptions import ApplicationError, ChildWorkflowError
 
-from replace_etcd.models.failed_replicas import ReplicaEvent, RunningReplacements
+from replace_etcd.models.failed_replicas import (
+    Continued,
+    FailedReplica,
+    ReplacementEnded,
+    ReplicaEvent,
+    RunningReplacements,
+    Stage,
+)
 from replace_etcd.models.notice import WaitReason
-from replace_etcd.models.request import SignedReason
+from replace_etcd.models.request import Approval, SignedReason
 from replace_etcd.models.reset import ResetExamined
 from replace_etcd.models.result import Outcome, ReplacementResult
 from replace_etcd.models.steps import ApprovalChecked
@@ -58,11 +65,6 @@ def child_ends(outcome):
     return end
 
 
-async def child_holds(run, child):
-    run.instance.replica_told(ReplicaEvent(run_id=child.id, event=WaitReason.HELD))
-    return await asyncio.sleep(60, child_ends(Outcome.REPLACED)())
-
-
 def fleet(run):
     run.workflow, run.target, run.request = ReplaceFailedReplicas, TARGET, {"at_once": 2}
     run.results = {
@@ -77,6 +79,31 @@ def fleet(run):
 def first_child(result):
     return results(ReplaceEtcdReplica=InTurn(result, child_ends(Outcome.REPLACED)))
 
+
+def continued(*stages):
+    """The run has continued as new, with one replica at each of these stages."""
+
+    def given(run):
+        rows = [
+            FailedReplica(user_cluster=name, stateful_set="kube-etcd", replica=REPLICA, stage=stage)
+            for name, stage in zip("abc", stages, strict=False)
+        ]
+        run.arguments = [Continued(replicas=rows, approved=Approval(approver="ann"))]
+
+    return given
+
+
+def child_tells(event):
+    async def child(run, child):
+        run.instance.replica_told(ReplicaEvent(run_id=child.id, event=event))
+        return await asyncio.sleep(60, child_ends(Outcome.REPLACED)())
+
+    return child
+
+
+child_holds = child_tells(WaitReason.HELD)
+LOST = plan_with(node_ready=False, node_lease="then", volume_can_move=True)
+ROLLED_BACK = child_ends(Outcome.ROLLED_BACK)
 
 CASES = cases(
     "fleet",
@@ -150,13 +177,7 @@ CASES = cases(
             first_child(child_holds),
             without_markers("an-abandoned-run-is-no-success"),
         ],
-        "it is abandoned at a dead node after a replacement": [
-            results(
-                preflight=InTurn(
-                    preflight, plan_with(node_ready=False, node_lease="then", volume_can_move=True)
-                )
-            )
-        ],
+        "it is abandoned at a dead node after a replacement": [results(preflight=InTurn(preflight, LOST))],
         "the answer is for a hold": [person("retry")],
         "two nodes are dead": [
             dead,
@@ -172,6 +193,63 @@ CASES = cases(
             request(at_once=1),
             results(ReplaceEtcdReplica=child_ends(Outcome.LEFT_INCOMPLETE)),
             person("approve", "retry", "abandon"),
+        ],
+        "each rollback is asked about once": [
+            request(at_once=1, max_refused=1),
+            first_child(ROLLED_BACK),
+            person("approve", "retry", "abandon"),
+        ],
+        "nobody answers a hold": [
+            request(at_once=1, max_refused=1),
+            first_child(ROLLED_BACK),
+            person("approve", "nothing"),
+        ],
+        "a hold gets two answers": [
+            request(at_once=1, max_refused=1),
+            first_child(ROLLED_BACK),
+            person("approve", "abandon & retry"),
+        ],
+        "it is approved by signal": [person("approve, by signal")],
+        "the plans get two answers": [person("decline & approve")],
+        "a reset repeats the approval": [
+            person("only the run ID shows a reset & approve"),
+            results(examine_reset=ResetExamined(stop=SignedReason(by="ann"))),
+        ],
+        "a child waits for an approval": [first_child(child_tells(WaitReason.WAITING_FOR_APPROVAL))],
+        "the node is confirmed with the approval": [dead, person("approve & off")],
+        "the node is confirmed twice": [dead, person("approve", "off & off")],
+        "the node is confirmed before all plans are made": [
+            dead,
+            results(preflight=InTurn(preflight, disturbed_by("off", preflight, seconds=9), preflight)),
+        ],
+        "the node of only one replica is off": [
+            results(preflight=InTurn(LOST, preflight)),
+            person("off & approve"),
+        ],
+        "two nodes are dead, and the plans are approved": [
+            dead,
+            results(preflight=InTurn(plan_with(node="node-3"), preflight)),
+        ],
+        "the node is confirmed while another replica is replaced": [
+            results(preflight=InTurn(preflight, LOST)),
+            first_child(disturbed_by("off", child_ends(Outcome.REPLACED))),
+        ],
+        "the replicas of a dead node get new volumes": [
+            dead,
+            target(volume_can_move=False),
+            moves,
+            person("approve", "off"),
+        ],
+        "one holds, and one retry is enough for all others": [
+            results(survey_etcd=surveyed("a", "b", "c", "d")),
+            first_child(child_holds),
+            person("approve", "retry"),
+        ],
+        "it continues as new after the approval": [continued(Stage.PLANNED)],
+        "it continues as new, and a running child fails": [
+            request(at_once=1),
+            continued(Stage.RUNNING, Stage.PLANNED),
+            results(wait_for_replacement=ReplacementEnded(outcome=Outcome.LEFT_INCOMPLETE)),
         ],
     },
 )
