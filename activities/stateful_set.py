@@ -16,6 +16,7 @@ from temporalio import activity
 from activities import Activities
 from replace_etcd.kubernetes.edits import headless_service
 from replace_etcd.kubernetes.edits.flag_copy import ensure_flag_copy
+from replace_etcd.kubernetes.edits.halted_rollout import SET_MEANWHILE, noting, strategy_set_meanwhile
 from replace_etcd.kubernetes.edits.patches import touch, untouch
 from replace_etcd.kubernetes.edits.stateful_set import (
     flag_restoring_patch,
@@ -137,15 +138,13 @@ class StatefulSetActivities(Activities):
 
     async def _restore_template(self, attempt: Attempt, target: ReplacementTarget) -> list[Failure]:
         """Restore the flag, then the update strategy; return each thing that was not restored."""
-        found = await read_stateful_set(self._tools, target)
-        # Restoring the flag sets `OnDelete` again. So remember a strategy that somebody else has set, to restore it.
-        if found.update_strategy.json != ON_DELETE:
-            target = changed(target, update_strategy=found.update_strategy.json)
-        await self._template.edit(
-            attempt, target, lambda now: flag_restoring_patch(now, target) or [touch(now)], found=found
-        )
-        found = await self._template.edit(attempt, target, untouch)
-        serving = await self._template.restore_strategy(attempt, target)
+        edit = partial(self._template.edit, attempt, target)
+        await edit(lambda now: flag_restoring_patch(now, target) or [touch(now)])
+        found = await edit(untouch)
+        strategy = strategy_set_meanwhile(found) or target.update_strategy
+        serving = await self._template.restore_strategy(attempt, changed(target, update_strategy=strategy))
+        if SET_MEANWHILE in found.annotations:
+            await edit(lambda now: noting(now, {SET_MEANWHILE: None}))
         return left_by_rollback(found, serving, target)
 
     async def _widen_service(self, attempt: Attempt, target: ReplacementTarget) -> None:

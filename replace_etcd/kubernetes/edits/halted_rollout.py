@@ -21,6 +21,7 @@ from replace_etcd.models.repair import Edit
 from replace_etcd.models.variants import ON_DELETE
 
 FORMER = "replace-etcd/update-strategy"
+SET_MEANWHILE = "replace-etcd/strategy-set-meanwhile"
 SUSPENDED = "replace-etcd/suspended"
 ANNOTATIONS = "/metadata/annotations"
 ROLLING = "RollingUpdate"
@@ -32,6 +33,12 @@ def former_strategy(stateful_set: StatefulSet) -> UpdateStrategy:
     noted = _noted(stateful_set, FORMER)
     strategies = (stateful_set.update_strategy, UpdateStrategy(noted if isinstance(noted, dict) else {}))
     return next((strategy for strategy in strategies if strategy.type == ROLLING), UpdateStrategy())
+
+
+def strategy_set_meanwhile(stateful_set: StatefulSet) -> Object | None:
+    """Return the strategy that somebody has set during a run, while the run's rollback has replaced it."""
+    noted = _noted(stateful_set, SET_MEANWHILE)
+    return noted if isinstance(noted, dict) else None
 
 
 def is_halted(stateful_set: StatefulSet) -> bool:

@@ -7,7 +7,7 @@ replacement at that moment. A pod runs the hook of its own spec, so the pod that
 
 from replace_etcd.kubernetes import kubectl_commands
 from replace_etcd.kubernetes.cluster import POD, STATEFUL_SET, Patch
-from replace_etcd.kubernetes.edits.halted_rollout import FORMER, noting, remedy_to_resume
+from replace_etcd.kubernetes.edits.halted_rollout import FORMER, SET_MEANWHILE, noting, remedy_to_resume
 from replace_etcd.kubernetes.edits.patches import added, replaced, tested
 from replace_etcd.kubernetes.edits.stopped_pod import has_finalizer
 from replace_etcd.kubernetes.nearby import selector_text
@@ -150,11 +150,16 @@ def noting_strategy(found: StatefulSet, target: ReplacementTarget) -> Patch:
 
 
 def flag_restoring_patch(found: StatefulSet, target: ReplacementTarget) -> Patch:
-    """Return the patch that restores the flag and sets `OnDelete`; empty unless the flag still has our value."""
+    """Return the patch that restores the flag and sets `OnDelete`; empty unless the flag still has our value.
+
+    A strategy that somebody else has set is noted in the same patch, so that a later attempt restores it, too.
+    """
     operations = restore_hooks(target.flag, found)
     if flag_of(found, target) == target.flag.existing != target.flag.original:
         operations.append(replaced(target.flag.path, target.flag.original))
-    return [*operations, replaced("/spec/updateStrategy", ON_DELETE)] if operations else []
+    strategy = found.update_strategy.json
+    note = [] if strategy in (ON_DELETE, target.update_strategy) else noting(found, {SET_MEANWHILE: strategy})
+    return [*operations, *note, replaced("/spec/updateStrategy", ON_DELETE)] if operations else []
 
 
 def strategy_restoring_patch(found: StatefulSet, target: ReplacementTarget) -> Patch:

@@ -8,6 +8,7 @@ from activities import restart
 from activities.node import NodeActivities
 from activities.restart import RestartActivities
 from activities.stateful_set import StatefulSetActivities
+from replace_etcd.etcd.template import StatefulSetTemplate
 from replace_etcd.kubernetes.cluster import POD, SERVICE, STATEFUL_SET
 from replace_etcd.kubernetes.edits.headless_service import must_publish_all_pods
 from replace_etcd.kubernetes.edits.patches import added
@@ -15,7 +16,7 @@ from replace_etcd.kubernetes.edits.stateful_set import flag_in_pod, flag_of, mus
 from replace_etcd.kubernetes.objects import Object, Pod
 from replace_etcd.kubernetes.shapes.pod_template import template_digest
 from replace_etcd.models.data_volume import EmptyDir
-from replace_etcd.models.errors import Forbidden, LockLost, PreconditionFailed
+from replace_etcd.models.errors import Forbidden, LockLost, PreconditionFailed, Unreachable
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.steps import StepInput
 from tests.support.activity_harness import SETTINGS, ActivityHarness, without_services
@@ -149,6 +150,27 @@ async def test_a_strategy_without_rolling_update_stays_without_it(harness: Activ
     await harness.run(activities.join_existing_on_delete, harness.input(StepInput))
     await harness.run(activities.restore_flag_and_strategy, harness.input(StepInput, Phase.ROLLING_BACK))
     assert await state(harness) == (NEW, {"type": "RollingUpdate"})
+
+
+async def test_strategy_that_somebody_has_set_survives_a_retry_of_the_rollback(harness, monkeypatch):
+    async def is_lost(*_):
+        raise Unreachable("no route")
+
+    theirs = {"type": "RollingUpdate", "rollingUpdate": {"partition": 3}}
+    await harness.claim()
+    activities = StatefulSetActivities(harness.tools)
+    await harness.run(activities.join_existing_on_delete, harness.input(StepInput))
+    await edit(harness, "/spec/updateStrategy", theirs)
+    with monkeypatch.context() as patched:
+        patched.setattr(StatefulSetTemplate, "restore_strategy", is_lost)
+        with pytest.raises(Unreachable):
+            await harness.run(
+                activities.restore_flag_and_strategy, harness.input(StepInput, Phase.ROLLING_BACK)
+            )
+    assert await state(harness) == (NEW, {"type": "OnDelete"})
+    await harness.run(activities.restore_flag_and_strategy, harness.input(StepInput, Phase.ROLLING_BACK))
+    assert await state(harness) == (NEW, theirs)
+    assert (await harness.stateful_set()).annotations == {}
 
 
 async def test_an_edit_that_somebody_reverts_is_noticed(harness: ActivityHarness) -> None:

@@ -7,7 +7,11 @@ import jsonpatch
 import pytest
 
 from replace_etcd.kubernetes.edits import stateful_set as edits
-from replace_etcd.kubernetes.edits.halted_rollout import former_strategy, remedy_to_resume
+from replace_etcd.kubernetes.edits.halted_rollout import (
+    former_strategy,
+    remedy_to_resume,
+    strategy_set_meanwhile,
+)
 from replace_etcd.kubernetes.edits.stopped_pod import FINALIZER
 from replace_etcd.kubernetes.kubectl_commands import LOSES_DATA
 from replace_etcd.kubernetes.objects import Pod, StatefulSet
@@ -110,7 +114,7 @@ def test_flag_is_not_set_over_a_later_edit(meanwhile):
     [
         (USUAL, "existing on-delete", "new on-delete"),
         (USUAL, "existing rolling", "new on-delete"),
-        (USUAL, "existing partition", "new on-delete"),
+        (PARTITIONED, "existing partition", "new on-delete"),
         (USUAL, "new on-delete", None),
         (USUAL, "new rolling", None),
         (ALWAYS_EXISTING, "existing rolling", None),
@@ -123,6 +127,13 @@ def test_flag_is_not_set_over_a_later_edit(meanwhile):
 @pytest.mark.parametrize("decide", [edits.original_flag_patch, edits.flag_restoring_patch])
 def test_flag_is_restored_only_under_on_delete(decide, target, before, expected):
     assert_patch(decide, target, before, expected)
+
+
+def test_rollback_notes_a_strategy_that_somebody_else_has_set():
+    found = stateful_set("existing partition")
+    patched = StatefulSet(jsonpatch.apply_patch(found.json, edits.flag_restoring_patch(found, USUAL)))
+    assert patched.json["spec"] == stateful_set("new on-delete").json["spec"]
+    assert (strategy_set_meanwhile(found), strategy_set_meanwhile(patched)) == (None, STRATEGIES["partition"])
 
 
 @pytest.mark.parametrize(

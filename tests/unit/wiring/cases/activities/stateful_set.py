@@ -1,6 +1,9 @@
 """The cases of the steps in `activities/stateful_set.py`."""
 
+import json
+
 from replace_etcd.kubernetes.cluster import STATEFUL_SET
+from replace_etcd.kubernetes.edits.halted_rollout import SET_MEANWHILE
 from replace_etcd.models.errors import Unreachable
 from replace_etcd.models.phase import Phase
 from tests.unit.wiring.situations.cluster import (
@@ -56,6 +59,10 @@ CASES = [
             "nothing is edited": [stateful_set(template=template(), updateStrategy=ROLLING)],
             "a survivor has restarted": [new_pod(0)],
             "somebody has set a strategy": [stateful_set(updateStrategy=PARTITION)],
+            "an earlier attempt has replaced that strategy": [
+                stateful_set(template=template()),
+                put(STATEFUL_SET, ETCD, metadata={"annotations": {SET_MEANWHILE: json.dumps(PARTITION)}}),
+            ],
             "somebody has set the flag": [stateful_set(template=template("other"))],
             "the StatefulSet is deleted": [gone(STATEFUL_SET, ETCD)],
             "the Service is forbidden": [answers({"headless_service.restore_headless_service": FORBIDDEN})],
