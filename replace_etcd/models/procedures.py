@@ -113,7 +113,8 @@ class Runbook:
         if service := target.service_to_widen:
             state.append(f"Service {service} names pods that are not Ready until the replacement is finished")
         if phase in JOINING:
-            return [*state, "the PodDisruptionBudget admits no eviction until the replacement is finished"]
+            strict = "the PodDisruptionBudget admits no eviction until the replacement is finished"
+            return [*state, f"{strict}, unless somebody has changed its limit"]
         return [*state, "the PodDisruptionBudget is restored"]
 
 

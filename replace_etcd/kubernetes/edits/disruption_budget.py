@@ -173,6 +173,9 @@ def result_of_staying_strict(target: ReplacementTarget, budget: DisruptionBudget
     """Return the result for the PDB that exists while a voter may be missing."""
     if not is_temporary(budget):
         return LeftInPlace(note="somebody else has created or changed the PodDisruptionBudget")
+    if not has_our_limit(budget):
+        left = f"PodDisruptionBudget {target.pdb} was changed by somebody else, and may admit an eviction"
+        return LeftInPlace.of(left, note=f"somebody else has set {limit_of(budget)}, so drain no node")
     return LeftInPlace.of(STAYS_STRICT.format(target.pdb), note="maxUnavailable: 0")
 
 

@@ -212,6 +212,7 @@ def test_only_our_own_change_is_restored(found, result):
 
 
 LEFT_AS_IT_IS = "PodDisruptionBudget kube-etcd-pdb was changed by somebody else, and keeps that change"
+MAY_ADMIT = "PodDisruptionBudget kube-etcd-pdb was changed by somebody else, and may admit an eviction"
 STAYS_STRICT = "PodDisruptionBudget kube-etcd-pdb admits no eviction until the replacement is finished"
 MISSING = (
     "there is no PodDisruptionBudget kube-etcd-pdb, as before the replacement;"
@@ -232,6 +233,7 @@ def test_result_names_a_budget_that_is_not_restored(found, note, left):
     ("found", "note", "left"),
     [
         (STRICT, "maxUnavailable: 0", [STAYS_STRICT]),
+        (EDITED, "somebody else has set minAvailable: 1, so drain no node", [MAY_ADMIT]),
         (FOREIGN, "somebody else has created or changed the PodDisruptionBudget", []),
     ],
 )
