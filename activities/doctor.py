@@ -87,6 +87,8 @@ class DoctorActivities(Activities):
             "approvals": self._approvals(),
             "audit": self._audit(),
         }
+        if closed:  # it would advise granting permissions in every namespace
+            del examinations["kinds of run"]
         if user_cluster:
             examinations["user cluster"] = self._user_cluster(user_cluster)
         checks = [

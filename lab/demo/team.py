@@ -196,7 +196,7 @@ def _how_to_start(system: DemoSystem, failed: str, fault: str) -> list[str]:
         f"  {ours} lab break {failed} --fault {fault} --dir {lab}",
         "Then use Temporal's CLI or tctl, and approve the run on the first page:",
         f"  {temporal} workflow start --address {address} --task-queue {queue} --type {kind} \\",
-        f"    --workflow-id {workflow_id} --input '{data}'",
+        f"    --fail-existing --workflow-id {workflow_id} --input '{data}'",
         f"  tctl --address {address} workflow start --taskqueue {queue} --workflow_type {kind} \\",
         f"    --workflow_id {workflow_id} --input '{data}'",
         f"  Runs in Temporal:  {list_of_runs(system.temporal.ui)}",

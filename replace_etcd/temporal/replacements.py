@@ -325,8 +325,7 @@ def no_worker(task_queue: str) -> Failure:
 
 def no_answer(task_queue: str) -> Failure:
     """Return the failure for a query without an answer. Temporal lists a worker for over a minute after its end."""
-    why = "the run then continues by itself"
-    start = Remedy.of("start the worker again if it has stopped", ours("worker"), why=why)
+    start = Remedy.of("start the worker again if it has stopped", ours("worker"))
     return Failure(cause=f"no worker of the task queue {task_queue} answers for this run", remedies=[start])
 
 

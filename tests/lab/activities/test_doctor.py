@@ -84,7 +84,7 @@ async def test_a_worker_without_rights_names_what_is_missing(
 ) -> None:
     seen = await diagnosed(harness, worker, scratch.namespace)
     assert "which may not exist" in seen["namespace"].evidence
-    assert not {"user cluster", f"permissions, {scratch.namespace}"} & seen.keys()
+    assert not {"user cluster", "kinds of run", f"permissions, {scratch.namespace}"} & seen.keys()
 
     await grant(scratch, [Right("get", "", "namespaces")])
     await until(lambda: worker.permitted("get", "", "namespaces", None))

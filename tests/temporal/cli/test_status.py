@@ -111,7 +111,7 @@ async def test_worker_that_has_just_stopped_is_named_although_temporal_still_lis
     monkeypatch.setenv("TEMPORAL_ADDRESS", client.service_client.config.target_host)
     assert await status.status.__wrapped__(name=request_.user_cluster) == 0
     said = capsys.readouterr().err
-    assert f"no worker of the task queue {NOBODY} answers for this run" in said
+    assert f"no worker of the task queue {NOBODY} answers for this run; start the worker again" in said
     assert "if it has stopped: replace-etcd worker" in said
 
 

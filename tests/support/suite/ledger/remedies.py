@@ -13,7 +13,11 @@ NOT_BUILDERS = (
     "membership.planned_stops._refusals",
 )
 """These only pass on the commands that another function, or an earlier release, has built."""
-ABOUT_THE_SETUP = ("cli.commands.doctor.", "temporal.replacements.no_worker")
+ABOUT_THE_SETUP = (
+    "cli.commands.doctor.",
+    "temporal.replacements.no_worker",
+    "temporal.replacements.no_answer",
+)
 """The commands of these remedies start a worker or configure Temporal, and so reach no etcd."""
 ONLY_READ = (
     "diagnosis.advice.missing_evidence.",
