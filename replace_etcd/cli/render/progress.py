@@ -255,7 +255,12 @@ class ProgressView:
             seconds = self._seconds_in_step(progress)
             so_far = "" if seconds is None else f" ({seconds:.0f} s so far)"
             doing = _activity(progress, verbose=self._verbose)
-            indent = "  " if self._is_in_rollback and progress.phase is Phase.ROLLING_BACK else ""
+            rolls_back = progress.phase is Phase.ROLLING_BACK
+            # A recovery has this phase also while it only deletes the Pods of its examination.
+            if rolls_back and self.kind is kinds.REPLACEMENT and not self._is_in_rollback:
+                self._is_in_rollback = True
+                self._narrator.markup(ROLLING_BACK)
+            indent = "  " if self._is_in_rollback and rolls_back else ""
             self._narrator.markup(f"{indent}{about}… {doing}{so_far}{attempt_note(attempt, now)}")
 
     def _close_question(self, workflow_id: str, progress: Progress, about: str = "") -> None:

@@ -153,6 +153,15 @@ def after_a_silence(screen: Screen, *states: Progress | None, attempt: AttemptSt
     return screen.file.getvalue()[before:]
 
 
+def test_slow_first_compensation_is_printed_under_the_heading() -> None:
+    screen = Screen()
+    slow = Progress(phase=Phase.ROLLING_BACK, current="uncordon_node", current_since=START)
+    lines = [line.partition(" s  ")[2] for line in after_a_silence(screen, slow).splitlines()]
+    assert lines == ["rolling back:", "  … uncordoning the node (9 s so far)"]
+    screen.view.finished([step("uncordon_node").model_copy(update={"is_rollback": True})])
+    assert screen.file.getvalue().count("rolling back:") == 1
+
+
 def test_slow_step_is_printed_with_its_last_error() -> None:
     running = Progress(phase=Phase.DRAINING, current="drain_node", current_since=START)
     assert Screen().show(running) == ""
