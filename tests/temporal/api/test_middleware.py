@@ -289,7 +289,7 @@ class TestProbes:
             delivery = await client.start_workflow(DeliverAudit.run, events, id=queue, task_queue=queue)
             await until(lambda: has_unwritten_events(client, queue))
             assert (await api.get("/readyz", None)).json()["audit"] == UNWRITTEN
-            assert "a worker cannot write the events of a run" in (await api.get("/")).text
+            assert "to the audit; <code>replace-etcd doctor</code> shows why" in (await api.get("/")).text
             await delivery.terminate()
 
     async def test_wrong_path_or_method_leads_to_the_list_of_routes(self, api: Api) -> None:
@@ -305,7 +305,8 @@ class TestProbes:
             assert "session has ended" not in (await browser.get("/login")).text
             apis.tokens_file.write_text(apis.tokens_file.read_text().replace(line, ""))
             assert "its token was revoked" in (await browser.get("/", follow_redirects=True)).text
-            assert "it was revoked" in (await browser.post("/login", data={"token": api.secrets["bob"]})).text
+            refused = await browser.post("/login", data={"token": api.secrets["bob"]})
+            assert "it was revoked, or is mistyped; <code>replace-etcd api token</code>" in refused.text
         revoked, none = await api.get(ONE, "bob"), await api.get(ONE, None)
         assert is_problem(revoked, 401, "unauthenticated")
         assert ("revoked" in revoked.text, "revoked" in none.text) == (True, False)
