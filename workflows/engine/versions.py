@@ -120,3 +120,5 @@ copy_yields_to_the_learner = _patch("the-copy-yields-to-the-learner")
 # Release 0.9.0
 abandoned_run_is_no_success = _patch("an-abandoned-run-is-no-success")
 """Whether the outcome of the run of many replicas also counts a child on hold, and the replicas that never started."""
+abandon_beats_confirmation = _patch("an-abandon-beats-a-confirmation")
+"""Whether `abandon` counts although somebody has confirmed at the same moment that the node is off."""

@@ -159,7 +159,8 @@ class Rollback(Holds):
         # Past the removal, the error below leads to a hold, which must not ask the same person again.
         if resolution and not self._steps.can_roll_back and versions.abandon_is_asked_once():
             self._abandoned = resolution
-        why = f"{self._steps.target.node} is not Ready, and nobody answered `retry`"
+        answer = f"{resolution.by} has abandoned the run" if resolution else "nobody answered `retry`"
+        why = f"{self._steps.target.node} is not Ready, and {answer}"
         raise StepFailed("node", "NodeNotReady", why)
 
     def is_known_to_be_off(self, target: ReplacementTarget) -> bool:

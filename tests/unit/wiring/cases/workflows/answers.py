@@ -80,6 +80,7 @@ CASES = cases(
         "a confirmation is not verified": [dead, not_verified, person("off")],
         "a hold gets two answers": [wipe_fails, person("abandon & retry")],
         "a hold gets signals": [wipe_fails, person("retry, by signal", "abandon, by signal")],
+        "a node is confirmed after the run was abandoned": [dead, person("abandon & off")],
         "a node is confirmed twice": [dead, person("off, by signal & off, and taint")],
         "a node stays dead after a retry": [stays_dead, person("retry")],
         "a node stays dead after a confirmation": [stays_dead, person("off")],
