@@ -1,7 +1,11 @@
 """Advises the deletion of a pod whose fault would end with the pod, if that is known to be harmless. No I/O."""
 
+from urllib.parse import urlsplit
+
 from replace_etcd.diagnosis.changes.memory import held_back_templates, shortfall_of
+from replace_etcd.diagnosis.changes.safe_start import has_option
 from replace_etcd.diagnosis.changes.untried import would_leave_data
+from replace_etcd.diagnosis.etcd_start import check_force_new_cluster
 from replace_etcd.diagnosis.evidence.hooks import has_hook, may_run_harmful_hook
 from replace_etcd.diagnosis.evidence.pod import blocking_taints
 from replace_etcd.diagnosis.evidence.pod_deletion import is_outdated, why_not_deleted
@@ -9,6 +13,8 @@ from replace_etcd.kubernetes import kubectl_commands as kubectl
 from replace_etcd.kubernetes.held_back_pods import held_back
 from replace_etcd.kubernetes.objects import Pod, StatefulSet
 from replace_etcd.kubernetes.ordinals import is_below_partition
+from replace_etcd.kubernetes.shapes.disaster_recovery import DELETES
+from replace_etcd.models.plan import Verdict
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.observation.value import MemberEvidence, Observation
 
@@ -16,7 +22,18 @@ from replace_etcd.observation.value import MemberEvidence, Observation
 def for_network(
     remedy: Remedy, member: MemberEvidence, _: StatefulSet, observed: Observation | None
 ) -> Remedy:
-    """Begin with the deletion of a pod that is cut off."""
+    """Begin with the deletion of a pod that is cut off.
+
+    A member that has started serves serializable reads and watches without a quorum, but not after a restart.
+    """
+    if (member.pod or Pod()).uses_host_network:
+        return remedy.because("the pod has hostNetwork, so a new pod does not help")
+    if observed and has_option(observed):
+        return remedy.because(f"do not delete {member.name}", DELETES)
+    if observed and not observed.has_majority and member.status:
+        return remedy.because(
+            "restart no member that answers, because it would not answer again without a quorum"
+        )
     return deletion_before(remedy, member, observed, "so that it gets a new network interface")
 
 
@@ -47,7 +64,7 @@ def deletion_before(
     remedy: Remedy, member: MemberEvidence, observed: Observation | None, purpose: str
 ) -> Remedy:
     """Return the deletion, with the remedy as its alternative; or else the remedy, with the harm of a deletion."""
-    if observed is None or member.pod is None:
+    if observed is None or member.pod is None or not observed.container:
         return remedy
     if why := why_not_renewed(member, member.pod, observed):
         return remedy.because(f"do not delete {member.name}, because {why}")
@@ -70,10 +87,19 @@ def why_not_renewed(member: MemberEvidence, pod: Pod, observed: Observation) -> 
         return f"the StatefulSet creates no new pod until {awaited} is Ready"
     if taints := blocking_taints(member):
         return f"its node has the taint {taints}, and would not take a new pod"
-    return _harm_of_next_template(member, pod, observed)
+    return _harm_of_next_pod(member, pod, observed)
 
 
-def _harm_of_next_template(member: MemberEvidence, pod: Pod, observed: Observation) -> str:
+def _hosts_of_peers(member: MemberEvidence, observed: Observation) -> list[str | None]:
+    listed = [url for each in observed.majority.members or [] for url in each.peer_urls]
+    return [urlsplit(url).hostname for url in listed or [observed.advertised_peer_url(member.name)]]
+
+
+def _harm_of_next_pod(member: MemberEvidence, pod: Pod, observed: Observation) -> str:
+    if check_force_new_cluster(observed).verdict is Verdict.REFUSE:
+        return "its next pod would start with --force-new-cluster"
+    if pod.ip and not pod.uses_host_network and pod.ip in _hosts_of_peers(member, observed):
+        return "its peer URL has the pod's address, and a new pod gets another address"
     found = observed.stateful_set
     is_kept_back = is_below_partition(member.name, found, found.update_strategy)
     revision = found.current_revision if is_kept_back else found.update_revision
