@@ -9,6 +9,7 @@ from replace_etcd.diagnosis.evidence.case import Case, PodStage
 from replace_etcd.diagnosis.evidence.etcd_messages import LoggedCause
 from replace_etcd.diagnosis.evidence.pod import Finding, Mark, failed_probe
 from replace_etcd.diagnosis.evidence.quoting import quoted
+from replace_etcd.diagnosis.evidence.readiness import stopped_sidecars
 from replace_etcd.kubernetes.objects import Pod, StatefulSet
 from replace_etcd.kubernetes.shapes.data_directory import data_ends_with_pod
 from replace_etcd.models.etcd_diagnosis import Cause
@@ -79,11 +80,12 @@ class Entry:
         deadline = {"deadline": f"{evidence.until:%H:%M:%S} UTC"} if evidence.until else {}
         names = {**_names_in(case), **deadline, **evidence.names}
         clause, said = self.clause.format_map(names), evidence.said and quoted(evidence.said)
+        facts = [*evidence.facts, *(_of_sidecars(case) if self.is_symptom else [])]
         return Finding(
             self.kind,
-            as_line(f"{clause} ({said})" if said else clause, *evidence.facts),
+            as_line(f"{clause} ({said})" if said else clause, *facts),
             tuple(evidence.log),
-            Failure(cause=clause, said=said.strip("`"), findings=[*evidence.facts]),
+            Failure(cause=clause, said=said.strip("`"), findings=facts),
             evidence.logged_cause,
             self.is_waiting,
             self,
@@ -96,6 +98,12 @@ class Entry:
 def findings_in(entries: Iterable[Entry], case: Case) -> Iterator[Finding]:
     """Yield the finding of each entry whose evidence the case has. A member that follows the leader may have none."""
     return filter(None, (each.finding(case) for each in entries if not each.revises))
+
+
+def _of_sidecars(case: Case) -> list[str]:
+    """A start script, a probe or the pod's network may depend on a sidecar."""
+    stopped = stopped_sidecars(case.member, case.now) if case.stage in PodStage.STARTED else []
+    return [f"{each.clause} ({'; '.join(each.evidence)})" for each in stopped]
 
 
 def _fate_of_data(member: MemberEvidence) -> str:

@@ -242,7 +242,12 @@ async def _with_the_rest(cluster: AdminCluster, observed: Observation) -> Observ
 
     async def completed(member: MemberEvidence) -> MemberEvidence:
         if member.name not in observed.following:
-            return member
+            is_on_lost_node = member.node is not None and not member.node.is_ready
+            return (
+                member
+                if is_on_lost_node
+                else await replica.with_sidecar_logs(cluster, observed.namespace, member)
+            )
         logs, member = await gather(
             replica.recent_log(cluster, observed.namespace, member),
             replica.with_storage(cluster, observed.namespace, member, observed.stateful_set),

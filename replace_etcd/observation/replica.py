@@ -68,7 +68,14 @@ async def with_events(cluster: AdminCluster, namespace: str, member: MemberEvide
 
 
 async def with_readiness(cluster: AdminCluster, namespace: str, member: MemberEvidence) -> MemberEvidence:
-    """Add why the pod of a member that serves is not Ready. A sidecar in a crash loop is ready whenever it runs."""
+    """Add why the pod of a member that serves is not Ready."""
+    member = await with_sidecar_logs(cluster, namespace, member)
+    is_ready = member.is_ready and not member.sidecar_logs
+    return member if is_ready else await with_events(cluster, namespace, member)
+
+
+async def with_sidecar_logs(cluster: AdminCluster, namespace: str, member: MemberEvidence) -> MemberEvidence:
+    """Add the logs of the sidecars that may be failing. A sidecar in a crash loop is ready whenever it runs."""
 
     async def logs_of(status: ContainerStatus) -> Logs:
         read = partial(cluster.read_log, namespace, member.runs_in, status.name, lines=SIDECAR_LINES)
@@ -84,9 +91,7 @@ async def with_readiness(cluster: AdminCluster, namespace: str, member: MemberEv
         for each in member.sidecars
         if not each.is_ready or (each.restarts and each.running_since and each.running_since > lately)
     ]
-    if member.is_ready and not failing:
-        return member
-    logs, member = await gather(gather(*map(logs_of, failing)), with_events(cluster, namespace, member))
+    logs = await gather(*map(logs_of, failing))
     return replace(member, sidecar_logs={each.name: log for each, log in zip(failing, logs, strict=True)})
 
 

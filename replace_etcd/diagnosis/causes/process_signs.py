@@ -17,11 +17,11 @@ from replace_etcd.diagnosis.evidence.case import (
 )
 from replace_etcd.diagnosis.evidence.doubts import SLOW_SYNCS
 from replace_etcd.diagnosis.evidence.etcd_log import (
-    client_rejections,
     error_of_script,
     is_campaigning,
     is_etcd_log,
     last_lines,
+    last_slow_sync,
     slow_syncs,
     unfinished_defragmentation,
 )
@@ -36,7 +36,7 @@ from replace_etcd.diagnosis.evidence.pod import (
     output_of_probe,
 )
 from replace_etcd.diagnosis.evidence.quoting import quoted
-from replace_etcd.diagnosis.evidence.readiness import OF_KUBELETS_REQUEST
+from replace_etcd.diagnosis.evidence.readiness import OF_KUBELETS_REQUEST, rejection_of_probe
 from replace_etcd.diagnosis.evidence.slowness import slowness_of
 from replace_etcd.diagnosis.evidence.unknown_error import (
     facts_about_error,
@@ -212,7 +212,9 @@ def _handshake_of_probe(case: Case, error: re.Pattern[str]) -> Evidence | None:
     """A probe that times out does not say why, but etcd logs whom it has turned away."""
     if (killed := killed_by_probe(case)) is None:
         return None
-    said = next((each for each in (killed.said, *client_rejections(case.log)[-1:]) if error.search(each)), "")
+    member = case.member
+    logged = rejection_of_probe(member.own_container, failed_probe(member), killed.said, case.log)
+    said = next((each for each in (killed.said, logged) if error.search(each)), "")
     return Evidence(said) if said else None
 
 
@@ -255,6 +257,10 @@ def slow_disk(case: Case) -> Evidence | None:
     """The disk takes seconds for a sync. A member that is killed before it serves needs more time in any case."""
     is_by_probe = failed_probe(case.member) and not case.error and case.ended.reason != "OOMKilled"
     if case.stage is PodStage.EXITED and not (is_by_probe and SERVING in case.log):
+        return None
+    # A log has no later lines if its member is idle, or hangs.
+    last = None if case.stage is PodStage.EXITED else last_slow_sync(case.log)
+    if last and (case.now - last).total_seconds() > CRASH_LOOP_SECONDS:
         return None
     earlier = case.member.logs.previous if case.seconds_running < CRASH_LOOP_SECONDS else ""
     lines = [*slow_syncs("" if earlier == case.log else earlier), *slow_syncs(case.log)]

@@ -148,6 +148,12 @@ def slow_syncs(text: str) -> list[str]:
     return [f"{each.message}, took {each.took}" if each.took else each.message for each in entries]
 
 
+def last_slow_sync(text: str) -> datetime | None:
+    """Return the time of the last of those warnings; None if there is none, or without a time."""
+    entries = _entries_starting_with(_parse(text), messages.SLOW_SYNCS)
+    return _time_of(entries[-1]) if entries else None
+
+
 @_once_for_each_log
 def slow_requests(text: str, message: str) -> list[SlowRequest]:
     """Return the requests with this warning. A request without a response may only have waited for a quorum."""

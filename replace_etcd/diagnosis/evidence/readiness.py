@@ -51,7 +51,8 @@ def why_not_ready(member: MemberEvidence, now: datetime) -> Unready | None:
 def _reasons(member: MemberEvidence, now: datetime) -> Iterator[Unready | None]:
     pod = member.pod or Pod()
     if not pod.is_terminating:
-        yield from (_stopped_sidecar(member, each, now) for each in member.sidecars)
+        stopped = stopped_sidecars(member, now)
+        yield from (each._replace(clause=f"serves, but {each.clause}") for each in stopped)
     ready = pod.condition("Ready")
     if not (ready.status == "False" and ready.changed_at and now - ready.changed_at > UNREADY_FOR):
         return
@@ -64,9 +65,14 @@ def _reasons(member: MemberEvidence, now: datetime) -> Iterator[Unready | None]:
     yield Unready(f"is not Ready since {ready.last_transition_time}", said, remedy)
 
 
+def stopped_sidecars(member: MemberEvidence, now: datetime) -> list[Unready]:
+    """Return the sidecars that cannot start or keep running, each as a clause that begins with "its container"."""
+    return [*filter(None, (_stopped_sidecar(member, each, now) for each in member.sidecars))]
+
+
 def _stopped_sidecar(member: MemberEvidence, status: ContainerStatus, now: datetime) -> Unready | None:
     name, ended = status.name, status.last_termination
-    subject = f"serves, but its container {name}"
+    subject = f"its container {name}"
     if status.waiting.reason not in (*BEING_CREATED, BACK_OFF):
         remedy = Remedy.of(f"fix the quoted error of container {name}")
         return Unready(f"{subject} cannot be started", [quoted(pull_error_of(member, status))], remedy)
@@ -113,13 +119,25 @@ def _probe_of_etcd(member: MemberEvidence) -> Unready | None:
     if not said:
         return None
     remedy = Remedy.of(f"fix the quoted error of the {probe} of container {member.container}")
-    of_handshake = (said, *client_rejections(member.logs.current)[-1:])
+    of_handshake = (said, rejection_of_probe(member.own_container, probe, said, member.logs.current))
     if not member.own_container.probe(probe).runs_command and any(
         map(OF_KUBELETS_REQUEST.search, of_handshake)
     ):
         action = TO_METRICS_PORT.format(probe=probe, container=member.container)
         remedy = Remedy.of(action, why=NO_CERTIFICATE)
     return Unready(f"fails its {probe} although it serves", [quoted(said)], remedy)
+
+
+def rejection_of_probe(container: Container, name: str, said: str, log: str) -> str:
+    """Return etcd's last error in a TLS handshake, unless the rejected client cannot have been this probe.
+
+    A probe that has `said` an HTTP status has passed the handshake.
+    """
+    probe = container.probe(name)
+    may_be_probe = probe.runs_command or (
+        probes.asks_client_port(container, probe) and "statuscode" not in said
+    )
+    return "".join(client_rejections(log)[-1:]) if may_be_probe else ""
 
 
 def _failing_probe(member: MemberEvidence, status: ContainerStatus) -> tuple[str, str]:

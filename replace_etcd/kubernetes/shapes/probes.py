@@ -85,6 +85,11 @@ def passes_after_start(container: Container, name: str) -> bool:
     return _port_of(container, container.probe(name).tcp_port) == client_port(container)
 
 
+def asks_client_port(container: Container, probe: Probe) -> bool:
+    """Whether the kubelet sends the probe's request to etcd's client port."""
+    return _port_of(container, probe.http_port or probe.grpc_port) == client_port(container)
+
+
 def asks_open_port(container: Container, probe: Probe, log: str) -> bool:
     """Whether the probe may reach a port on which etcd listens. The `log` of etcd's start has the metrics URLs."""
     if probe.runs_command:

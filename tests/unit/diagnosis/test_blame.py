@@ -11,6 +11,7 @@ from replace_etcd.diagnosis.causes.table import incident_of
 from replace_etcd.diagnosis.evidence.member_state import Unknown, states_in
 from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.etcd.command_results import PASSWORD_REJECTED, CommandOutcome
+from replace_etcd.etcd.etcdctl import NOBODY
 from replace_etcd.kubernetes.objects import Event, PersistentVolume, StorageClass
 from replace_etcd.models.errors import CommandFailed
 from replace_etcd.observation import peers
@@ -18,7 +19,16 @@ from replace_etcd.observation.replica import with_events
 from replace_etcd.observation.value import Logs, MemberEvidence, NodeEvidence, PeerTrial, Reach
 from replace_etcd.survey.ticket import evidence_for_ticket
 from tests.unit.diagnosis import examples as ex
-from tests.unit.diagnosis.installed import HOOK, HOOK_POINTER, Installed, crashes, in_loop, serves, waits
+from tests.unit.diagnosis.installed import (
+    CONTAINER,
+    HOOK,
+    HOOK_POINTER,
+    Installed,
+    crashes,
+    in_loop,
+    serves,
+    waits,
+)
 
 DENIED = "ERROR the bucket denies access"
 PROBE = {"httpGet": {"path": "/health", "port": 2379}}
@@ -436,3 +446,73 @@ async def test_refusal_of_a_pod_is_outdated_by_a_later_creation(created, count):
 
     member = await with_events(SimpleNamespace(find=find), "tenant", MemberEvidence("etcd-1", "etcd", None))
     assert len(member.events) == count
+
+
+def cut_off(installed, state=None):
+    observed = installed.observation(serves(), serves(), state or waits("") | {"answer": CLOSED})
+    return replace(observed, peer_trials=[trial(2, 0, Reach.NO_ROUTE)])
+
+
+def test_pod_that_is_cut_off_is_kept_if_a_new_pod_would_be_worse_or_no_better():
+    on_host = Installed()
+    on_host.spec["hostNetwork"] = True
+    by_address = Installed(
+        args=[CONTAINER["args"][0], "--initial-advertise-peer-urls=http://$(IP):2380"],
+        env=[{"name": "IP", "valueFrom": {"fieldRef": {"fieldPath": "status.podIP"}}}],
+    )
+    cases = {
+        "hostNetwork": on_host.change(is_rolled_out=True),
+        "another address": by_address,
+        "--force-new-cluster": Installed(args=[*CONTAINER["args"], "--force-new-cluster"]),
+        "ETCD_DISASTER_RECOVERY": Installed(env=[{"name": "ETCD_DISASTER_RECOVERY", "value": "yes"}]),
+    }
+    observed = {why: cut_off(each) for why, each in cases.items()}
+    found = {why: (deletes_pod(each), why in output_of(each)) for why, each in observed.items()}
+    assert (found, deletes_pod(cut_off(Installed()))) == (dict.fromkeys(cases, (False, True)), True)
+
+
+def test_members_that_answer_without_a_quorum_keep_their_pods():
+    observed = Installed().observation(*[serves(leader_id=NOBODY)] * 3)
+    trials = [trial(number, (number + 1) % 3, Reach.NO_ROUTE) for number in range(3)]
+    said = output_of(replace(observed, peer_trials=trials))
+    assert ("NetworkPolicies" in said, "delete pod" in said) == (True, False)
+
+
+REJECTED = ex.line("warn", "rejected connection", "tls: client didn't provide a certificate")
+
+
+@pytest.mark.parametrize(
+    ("port", "said", "is_of_tls"),
+    [
+        (2379, "context deadline exceeded", True),
+        (2379, "HTTP probe failed with statuscode: 503", False),
+        (2381, "context deadline exceeded", False),
+    ],
+)
+def test_rejection_of_another_client_is_not_blamed_on_the_probe(port, said, is_of_tls):
+    probe, log = {"httpGet": {"path": "/health", "port": port}}, ex.SERVED + REJECTED
+    unready = not_ready(events=[event("Unhealthy", f"Readiness probe failed: {said}")])
+    unready.pods["etcd-2"]["spec"]["containers"][0]["readinessProbe"] = probe
+    state = in_loop(log, code=137, events=[event("Unhealthy", f"Liveness probe failed: {said}"), kill()])
+    restarted = Installed(livenessProbe=probe).observation(serves(), serves(), state)
+    for observed in (with_last(unready, logs=Logs(log)), restarted):
+        assert ("certificate" in output_of(observed)) == is_of_tls
+
+
+@pytest.mark.parametrize(("age", "entry"), [(30, "slow disk"), (3000, "hang")])
+def test_slow_syncs_explain_a_silent_member_only_for_some_minutes(age, entry):
+    slow = json.dumps({"level": "warn", "ts": ago(age), "caller": "wal/wal.go:1", "msg": "slow fdatasync"})
+    state = waits("", 3600) | {"logs": Logs(ex.SERVED + f"{slow}\n" * 3)}
+    assert entry_of_last(Installed().observation(serves(), serves(), state)) == entry
+
+
+@pytest.mark.parametrize(
+    ("state", "is_named"), [(waits("waiting for the backup\n", 900), True), (crashes(ex.DAMAGED), False)]
+)
+def test_failed_sidecar_is_named_if_nothing_else_explains_why_etcd_does_not_serve(state, is_named):
+    observed = Installed().observation(serves(), serves(), state)
+    pod = observed.pods["etcd-2"]
+    pod["spec"]["containers"] = [*pod["spec"]["containers"], {"name": "backup"}]
+    pod["status"]["containerStatuses"].append({"name": "backup", "state": ex.BACK_OFF} | LOOP)
+    summary = assess(with_last(observed, sidecar_logs={"backup": Logs(DENIED)})).summary
+    assert (f"its container backup crashes (`{DENIED}`" in summary) == is_named
