@@ -202,7 +202,7 @@ class MemberEvidence:
     throttled: float | None = None
     """The share of its CPU periods in which the container has reached its limit. Read only after slow requests."""
     sidecar_logs: dict[str, Logs] = field(default_factory=dict)
-    """By container, the logs of the `sidecars` that are not ready or have just restarted. Read if the member serves."""
+    """By container, the logs of the `sidecars` that are not ready or have just restarted."""
 
     @property
     def runs_in(self) -> str:
@@ -240,6 +240,21 @@ class MemberEvidence:
         return self.container_status.is_running
 
     @property
+    def lacks_container(self) -> bool:
+        """Whether the pod has no container of that name, because the template has renamed etcd's container."""
+        pod = self._pod_with_process
+        if pod.containers:
+            return self.container not in pod.container_names
+        return pod.is_ready and bool(self.container_status) and not self.container_status.state
+
+    @property
+    def may_be_running(self) -> bool:
+        """Whether etcd's container runs, or a container that may have etcd under a former name."""
+        pod = self._pod_with_process
+        runs_any = pod.is_ready or any(pod.container(name).is_running for name in pod.container_names)
+        return self.is_running or (self.lacks_container and runs_any)
+
+    @property
     def is_in_back_off(self) -> bool:
         """Whether the container has ended, and waits for up to five minutes until the kubelet starts it again."""
         return bool(self.container_status.restarts) and not self.is_running
@@ -267,7 +282,7 @@ class MemberEvidence:
     @property
     def could_not_be_asked(self) -> bool:
         """Whether the member may be healthy although it gave no status, for example because the exec was refused."""
-        may_run = self.is_running and not (self.answer is None and self.node and not self.node.is_ready)
+        may_run = self.may_be_running and not (self.answer is None and self.node and not self.node.is_ready)
         was_asked = self.answer and self.answer.kind in (OutcomeKind.OK, OutcomeKind.NOT_REACHABLE)
         return self.denies_status or (may_run and (self.is_database_locked or not was_asked))
 

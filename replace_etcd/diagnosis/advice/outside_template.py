@@ -44,6 +44,10 @@ FIXED_VARIABLES = (
 )
 GRANT_EXEC = "grant get and create on pods/exec, as the role admin of the namespace does"
 ALLOW_EXEC = "ask the owner of that admission policy to allow exec into the etcd pods for this identity"
+FORMER_NAME = Remedy.of(
+    "finish the rollout, or roll the pod template back to the revision of the pods",
+    why="the template has renamed etcd's container, and no command reaches a container of the former name",
+)
 KUBELET = re.compile(r"dial tcp (\S+):10250\b")
 SET_ENDPOINT = "set REPLACE_ETCD_CLIENT_ENDPOINT to the scheme and port of etcd in its container"
 OF_WRONG_ENDPOINT = (
@@ -100,6 +104,8 @@ def remedy_to_ask(said: Collection[str]) -> Remedy:
         return SET_PASSWORD if LOGIN_FAILED in text else NEEDS_ROOT
     if any(sign in text for sign in (NO_ENV, *OF_VARIABLES)):
         return FIXED_VARIABLES
+    if "is not valid for pod" in text:
+        return FORMER_NAME
     if addresses := sorted({*KUBELET.findall(text)}):
         why = "the API server cannot reach that kubelet, but etcd may still run on its node"
         return Remedy.of(f"check the kubelet of the node at {' and at '.join(addresses)}", why=why)

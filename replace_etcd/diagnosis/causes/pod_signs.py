@@ -201,6 +201,16 @@ def rejection(case: Case) -> Evidence:
     return Evidence(_words_of(_pod(case)))
 
 
+def former_container(*, may_serve: bool) -> Sign:
+    """Return the sign that the pod lacks etcd's container. etcd may run there in a container of another name."""
+
+    def sign(case: Case) -> Evidence | None:
+        member = case.member
+        return Evidence() if member.lacks_container and member.may_be_running == may_serve else None
+
+    return sign
+
+
 def pull_error(case: Case) -> Evidence | None:
     """The kubelet cannot pull the container's image."""
     if case.waiting.reason not in IMAGE_REASONS:

@@ -209,6 +209,10 @@ TABLE: list[EtcdEntry | Entry] = [
           "give the node {node} what the kubelet says it lacks", "the StatefulSet recreates the pod automatically"),
 
     # The kubelet has not started the container.
+    Entry("former container", PodStage.NOT_STARTED, pod.former_container(may_serve=True), Cause.NOT_ASKED,
+          "could not be asked: its pod has no container {container}"),
+    Symptom("failed former container", PodStage.NOT_STARTED, pod.former_container(may_serve=False), Cause.CONTAINER,
+            "does not serve, and its pod has no container {container}", READ_THE_LOG, change=changes.rollback_of_start),
     Entry("image", PodStage.NOT_STARTED, pod.pull_error, Cause.IMAGE,
           "does not start: the image {image} cannot be pulled",
           "make the image available to the node (check the registry, and imagePullSecrets in the pod template)",

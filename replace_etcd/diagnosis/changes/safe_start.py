@@ -26,7 +26,8 @@ def before_a_start(observed: Observation) -> Remedy | None:
     """Return how to turn the option off, if a new pod could get it. During a rollout, it may get an old template."""
     strategy = observed.stateful_set.update_strategy
     if has_option(observed) and (may_be_on(observed.container) or strategy.type != "OnDelete"):
-        return remedy_to_turn_off(observed.stateful_set, observed.container.name)
+        name = observed.container.name or observed.members[0].container  # a survey may have only the listing
+        return remedy_to_turn_off(observed.stateful_set, name)
     return None
 
 

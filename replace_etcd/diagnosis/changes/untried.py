@@ -30,6 +30,7 @@ from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.repair import Edit
 from replace_etcd.observation.value import MemberEvidence, Observation
 
+HAS_TO_WAIT = "that change has to wait until etcd is healthy"
 _TRIED_BY_GUARD = {
     *("affinity", "nodeSelector", "tolerations", "topologySpreadConstraints", "priorityClassName"),
     *("imagePullSecrets", "imagePullPolicy", "terminationGracePeriodSeconds", "resources"),
@@ -133,6 +134,8 @@ def would_leave_data(observed: Observation, member: MemberEvidence, edits: Seque
     """Whether a pending change makes the member's next pod look for its data in another place."""
 
     def place_in(template: PodTemplate) -> tuple[object, ...]:
+        if not template.find_container(member.container):
+            return ()
         started = spec_as_started(template, member.container, observed.config_maps, member.name)
         container = started.container_spec(member.container)
         directory = data_directory(container)
@@ -142,7 +145,9 @@ def would_leave_data(observed: Observation, member: MemberEvidence, edits: Seque
     return place_in(running_template(observed, member)) not in map(place_in, templates)
 
 
-def remedy_to_undo(observed: Observation, members: Sequence[MemberEvidence]) -> Remedy:
+def remedy_to_undo(
+    observed: Observation, members: Sequence[MemberEvidence], why: str = HAS_TO_WAIT
+) -> Remedy:
     """Return the remedy for an obstacle. It has a command only if that command restarts none of the members."""
     running = {member.pod.revision for member in members if member.pod}
     newest = observed.stateful_set.update_revision
@@ -158,7 +163,6 @@ def remedy_to_undo(observed: Observation, members: Sequence[MemberEvidence]) -> 
             "make sure that etcd accepts those options, and restart one member when etcd can spare that member"
         )
     revert = "give the template the values that the members run with"
-    why = "that change has to wait until etcd is healthy"
     for revision in observed.revisions:
         if running == {revision.name} != {newest}:
             undo = "rollout", "undo", f"statefulset/{observed.name}", f"--to-revision={revision.number}"

@@ -160,7 +160,7 @@ def _gap_in(case: Case, members: Sequence[MemberEvidence]) -> Gap | None:
         return Gap.LOST_NODE if member.could_not_be_asked else None
     if member.is_database_locked:
         return Gap.LOCKED
-    if not member.is_running or _has_crashed(case):
+    if not member.may_be_running or _has_crashed(case):
         return None
     return Gap.UNREACHED if member.could_not_be_asked else _gap_of_silence(case, members)
 

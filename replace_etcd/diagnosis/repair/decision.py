@@ -31,7 +31,11 @@ from replace_etcd.diagnosis.changes.of_template import (
     more_memory,
     time_to_start,
 )
-from replace_etcd.diagnosis.changes.owners import service_to_commit, what_makes_it_last, what_to_commit
+from replace_etcd.diagnosis.changes.owners import (
+    service_to_commit,
+    what_makes_it_last,
+    what_to_commit,
+)
 from replace_etcd.diagnosis.changes.quota import is_lowered_below_size
 from replace_etcd.diagnosis.changes.safe_start import (
     NO_START,
@@ -146,7 +150,10 @@ def suspension_of_option(incident: ObservedIncident) -> Repair:
         and finding.is_symptom
         and not is_etcd_log(Case(observed.member(pod), observed.now).log)
     ]
-    of_template = _repair_from_changes([change for change in proposed if change and not change.is_by_hand])
+    changes = [change for change in proposed if change and not change.is_by_hand]
+    of_template = _repair_from_changes(
+        [each for each in changes if not _renames_container(observed, each.edits)]
+    )
     repair = _with_precautions(
         observed, _merged(observed, [of_template]), findings, may_restart=_data_outlives_pods(observed)
     )
@@ -157,7 +164,16 @@ def decide_repair(observed: Observation, findings: Findings) -> RepairAndObstacl
     """Return the repair, if any applies, and its first obstacle, if any. No repair applies during a replacement."""
     if observed.unfinished_replacement or observed.kept_stopped or not observed.container:
         return None, None
-    needed = _with_memory_of_members(observed, _merged(observed, _partial_repairs(observed, findings)))
+    parts = _partial_repairs(observed, findings)
+    if renaming := next((part for part in parts if _renames_container(observed, part.edits)), None):
+        serving = templates_of(observed).serving
+        by_hand = (
+            remedy_to_undo(observed, serving, why="")
+            if serving
+            else Remedy.of("roll the pod template back yourself")
+        )
+        return renaming, by_hand.because("no run can rename etcd's container")
+    needed = _with_memory_of_members(observed, _merged(observed, parts))
     working = working_members(observed, killed_for_alarm(observed))
     why_kept = _why_working_pods_must_stay(observed, needed, working)
     may_restart = _data_outlives_pods(observed) and not why_kept
@@ -174,6 +190,12 @@ def decide_repair(observed: Observation, findings: Findings) -> RepairAndObstacl
         _harms_of_restarts(observed, repair),
     )
     return repair, next(obstacles, None)
+
+
+def _renames_container(observed: Observation, edits: Sequence[Edit]) -> bool:
+    """Every step of a run finds etcd's container by one name."""
+    path = ["spec", "containers", observed.container.name]
+    return any(edit.path == path and edit.after is None for edit in edits)
 
 
 def _unknown_members(observed: Observation, repair: Repair) -> Iterator[Remedy]:
@@ -315,6 +337,8 @@ def _repair_of_failed_members(observed: Observation, findings: Findings) -> Repa
     to_cure = {pod: finding for pod, finding in findings.items() if finding.cause not in cured_elsewhere}
     proposed = {pod: change_for(finding, observed.member(pod), templates) for pod, finding in to_cure.items()}
     changes = {pod: change for pod, change in proposed.items() if change and not change.is_by_hand}
+    if renaming := [change for change in changes.values() if _renames_container(observed, change.edits)]:
+        return _repair_from_changes(renaming[:1], failed=[*changes])
     waiting = [pod for pod, finding in to_cure.items() if finding.is_waiting]
     idle = [pod for pod in waiting if observed.member(pod).is_in_back_off or not observed.member(pod).pod]
     idle += [
