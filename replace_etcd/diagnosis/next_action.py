@@ -285,12 +285,14 @@ def next_action(  # noqa: PLR0911
 
 
 def _to_ask_survivors(observed: Observation) -> Remedy | None:
-    """Only their answers show that the survivors have a quorum. After a denial, a run asks again as root.
+    """Only their answers show that the survivors have a quorum. After a denial, a run with a Secret asks as root.
 
     An overview spares most Ready pods, and gives only a forecast.
     """
     errors = why_unasked(observed)
     is_overview = len(errors) < sum(member.is_only_ready for member in observed.members)
+    if observed.lacks_root_secret and any(map(denial_in, errors)):
+        return _then_diagnose_again(NEEDS_ROOT, observed)
     if is_overview or not (said := [*filterfalse(denial_in, errors)]):
         return None
     ask = remedy_to_ask(said).because("a replacement needs an answer from each of the other members")

@@ -5,11 +5,15 @@ from dataclasses import replace
 import pytest
 
 from replace_etcd.diagnosis.next_action import assess
+from replace_etcd.etcd.command_results import CommandOutcome
 from replace_etcd.etcd.sample.differences import of_revisions
+from replace_etcd.models.errors import CommandFailed
 from replace_etcd.models.etcd_diagnosis import ActionKind, Cause
 from replace_etcd.models.hashes import DataComparison
 from replace_etcd.models.result import EtcdNow
+from replace_etcd.survey.many_etcds import _trusting_readiness
 from tests.unit.diagnosis import examples as ex
+from tests.unit.diagnosis.installed import Installed, crashes
 from tests.unit.diagnosis.observations import observation
 
 
@@ -69,3 +73,13 @@ def test_members_that_could_not_be_asked_are_not_counted_as_failed():
 def test_members_of_the_usual_revision_are_healthy_only_if_they_were_compared():
     sample = replace(with_revisions(46, 51, 51).majority.sample, why_incomplete="503")
     assert "The other two answer. Their data could not be compared" in ex.diagnosed(sample=sample).summary
+
+
+@pytest.mark.parametrize("has_secret", [True, False])
+def test_replacement_is_advised_after_a_denial_only_if_a_run_could_ask_as_root(has_secret):
+    denied = CommandOutcome(error=CommandFailed("etcdctl", 1, "etcdserver: user name is empty"))
+    survivor = {"state": ex.running(), "status": {}, "answer": denied}
+    observed = _trusting_readiness(Installed().observation(survivor, survivor, crashes(ex.DAMAGED)))
+    action = assess(replace(observed, lacks_root_secret=not has_secret)).next
+    assert (action.kind is ActionKind.REPLACE) == has_secret
+    assert ("REPLACE_ETCD_CLIENT_SECRET" in action.remedy.action) != has_secret
