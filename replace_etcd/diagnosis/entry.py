@@ -80,7 +80,8 @@ class Entry:
         deadline = {"deadline": f"{evidence.until:%H:%M:%S} UTC"} if evidence.until else {}
         names = {**_names_in(case), **deadline, **evidence.names}
         clause, said = self.clause.format_map(names), evidence.said and quoted(evidence.said)
-        facts = [*evidence.facts, *(_of_sidecars(case) if self.is_symptom else [])]
+        is_unexplained = self.is_symptom or self.kind is Cause.STARTING
+        facts = [*evidence.facts, *(_of_sidecars(case) if is_unexplained else [])]
         return Finding(
             self.kind,
             as_line(f"{clause} ({said})" if said else clause, *facts),

@@ -507,7 +507,12 @@ def test_slow_syncs_explain_a_silent_member_only_for_some_minutes(age, entry):
 
 
 @pytest.mark.parametrize(
-    ("state", "is_named"), [(waits("waiting for the backup\n", 900), True), (crashes(ex.DAMAGED), False)]
+    ("state", "is_named"),
+    [
+        (waits("waiting for the backup\n", 900), True),
+        (waits("waiting for the backup\n", 50), True),
+        (crashes(ex.DAMAGED), False),
+    ],
 )
 def test_failed_sidecar_is_named_if_nothing_else_explains_why_etcd_does_not_serve(state, is_named):
     observed = Installed().observation(serves(), serves(), state)
