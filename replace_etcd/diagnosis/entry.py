@@ -1,4 +1,4 @@
-"""The form of an entry in the table of causes that is about one member. No I/O."""
+"""Defines `Entry`: a row of the table of causes that is about one member. No I/O."""
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -20,20 +20,20 @@ from replace_etcd.observation.value import MemberEvidence, Observation
 
 @dataclass(frozen=True)
 class Evidence:
-    """What shows a cause."""
+    """What a sign returns if it detects its cause."""
 
     said: str = ""
     """The words of Kubernetes or etcd."""
     facts: Sequence[str] = ()
     names: Mapping[str, str] = field(default_factory=dict)
-    """The values for the entry's clause and remedy."""
+    """The values for the `{placeholders}` in the entry's clause and remedy."""
     log: Sequence[str] = ()
     """The end of a log in which no known message explains the failure."""
     logged_cause: LoggedCause | None = None
     until: datetime | None = None
     """The deadline of a wait. Afterwards the evidence no longer counts."""
     marks: Mark = Mark.NONE
-    """Holds for this member, besides the marks of the entry."""
+    """Marks for this member only, in addition to the marks of the entry."""
 
 
 Sign = Callable[[Case], Evidence | None]
@@ -45,12 +45,12 @@ class Entry:
 
     name: str
     stage: PodStage
-    """The failures that the cause can explain."""
+    """The stages of a pod in which the sign is tried."""
     sign: Sign
     kind: Cause
     """Says what the cause does to the data, and whether a replacement cures it."""
     clause: str
-    """Follows the pod's name. It names no object of one pod, so that members can share a line."""
+    """The finding, as it follows the pod's name. It names no object of one pod, so that members can share a line."""
     remedy: str = ""
     """One action; empty if a replacement cures the cause."""
     why: str = ""
@@ -58,9 +58,9 @@ class Entry:
     otherwise: str = ""
     """An alternative, which begins with its condition."""
     change: Callable[[Finding, MemberEvidence, Templates], Change | None] | None = None
-    """The change of the pod template, which takes the place of the remedy if there is one."""
+    """Derives a change of the pod template. If it finds a change, that change replaces `remedy`."""
     commands: Callable[[Remedy, MemberEvidence, StatefulSet, Observation | None], Remedy] | None = None
-    """Adds the commands to the remedy. The function also gets the etcd, unless a step has read only one pod."""
+    """Adds the commands to the remedy. The observation is None if a step has read only one pod."""
     is_symptom: bool = False
     """Whether the entry only describes the failure, whose cause is then not known."""
     is_waiting: bool = False
@@ -70,7 +70,7 @@ class Entry:
     conclusion: str = ""
     """Says what a replacement would do, in place of the usual sentence for the kind's cure."""
     decision: Callable[[Observation, Sequence[str], Collection[str]], Remedy] | None = None
-    """The one question about all pods with this cause, which comes before any repair. It also gets all failed pods."""
+    """Builds the question for a person, from the pods with this cause and all failed pods. It precedes any repair."""
 
     def finding(self, case: Case) -> Finding | None:
         """Return the finding if the case has this cause's evidence."""

@@ -44,7 +44,7 @@ def check_etcd_start(
 ) -> list[Check]:
     """Check etcd's options, and the scripts that run when a pod starts or stops.
 
-    `is_rehearsed`: etcd's own start script is not judged by its text, because it runs with the wrapper.
+    With `is_rehearsed`, the text of etcd's own start script is not checked, because the run tries that script.
     """
     return [
         _check_options(observed),
@@ -126,7 +126,7 @@ def remedy_to_set_once(observed: Observation, variables: dict[str, Variable]) ->
 
     Entries of `env` are removed from last to first, because each removal shifts the later indexes.
     """
-    found = observed.stateful_set
+    stateful_set = observed.stateful_set
     _, base = _container(observed)
     needed = [name for name, each in variables.items() if each.config_map and _is_relied_on(observed, name)]
     if needed:
@@ -134,15 +134,15 @@ def remedy_to_set_once(observed: Observation, variables: dict[str, Variable]) ->
     own = [(each.position, name) for name, each in variables.items() if each.position is not None]
     last_first = sorted(own, reverse=True)
     operations = [kubectl.removal(f"{base}/env/{position}", "/name", name) for position, name in last_first]
-    commands = [kubectl.edit_template(found, list(chain(*operations)))] if operations else []
+    commands = [kubectl.edit_template(stateful_set, list(chain(*operations)))] if operations else []
     for each in variables.values():
         if each.config_map:
-            commands += kubectl.edit_config_map(found, each.config_map, {"data": {each.key: None}})
+            commands += kubectl.edit_config_map(stateful_set, each.config_map, {"data": {each.key: None}})
     return Remedy.of(
         "remove the variable",
         *{str(each): each for each in commands}.values(),
         why="without the variable, the pod that fails may start again once it is deleted",
-    ).then(kubectl.strategy_afterwards(found))
+    ).then(kubectl.strategy_afterwards(stateful_set))
 
 
 def _is_relied_on(observed: Observation, variable: str) -> bool:
@@ -171,11 +171,11 @@ def check_force_new_cluster(observed: Observation) -> Check:
         return Check.refuse(
             name, f"{origin} has it; {danger}", remedy_to_unforce_config_map(observed, origin)
         )
-    found = list(_forced(container))
+    places = list(_forced(container))
     pods = [pod for pod, each in observed.pods.items() if any(_forced(_etcd_of(observed, each)))]
-    if found:
-        evidence = f"container {container.name} has it in {', '.join(place for place, _ in found)}; {danger}"
-        operations = list(chain(*(_without(f"{base}/{place}", text) for place, text in reversed(found))))
+    if places:
+        evidence = f"container {container.name} has it in {', '.join(place for place, _ in places)}; {danger}"
+        operations = list(chain(*(_without(f"{base}/{place}", text) for place, text in reversed(places))))
         remedy = Remedy.of("remove that option", kubectl.edit_template(observed.stateful_set, operations))
         return Check.refuse(name, evidence, remedy.then(kubectl.strategy_afterwards(observed.stateful_set)))
     if pods:
@@ -229,17 +229,17 @@ def check_membership_scripts(
     """Refuse a script in the pod that changes members or restores a snapshot: it would race with the replacement."""
     template = observed.stateful_set.template
     name = "membership"
-    found = [
+    scripts = [
         script
         for script in membership_scripts(
             template, joining, rehearsed=observed.container.name if is_rehearsed else ""
         )
         if not (allows_pre_stop and script.is_pre_stop)
     ]
-    if found:
-        statements = [f"{each.what} runs `{each.change}`" for each in found]
+    if scripts:
+        statements = [f"{each.what} runs `{each.change}`" for each in scripts]
         statements.append("nobody else may change the members during the replacement")
-        removable = [{"op": "remove", "path": each.pointer} for each in reversed(found) if each.pointer]
+        removable = [{"op": "remove", "path": each.pointer} for each in reversed(scripts) if each.pointer]
         stateful_set = observed.stateful_set
         remedy = Remedy.of(
             "remove the script until the end of the replacement",

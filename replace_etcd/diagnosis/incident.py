@@ -1,4 +1,4 @@
-"""An etcd, and what the table of causes finds about its members. No I/O."""
+"""Applies the table of causes to an observation, and keeps the findings. No I/O."""
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -17,9 +17,9 @@ RepairAndObstacle = tuple[Repair | None, Remedy | None]
 
 @dataclass(frozen=True)
 class ObservedIncident:
-    """The cures of the table need the findings and the repair, and this value derives each only once.
+    """An observation with its findings and its repair, each of which is derived only once.
 
-    The table and the rules of a repair import this module, so `incident_of` passes them in.
+    `incident_of` passes `entries` and `decide_repair` in, because their modules import this module.
     """
 
     observed: Observation
@@ -80,7 +80,7 @@ class ObservedIncident:
 
     @property
     def to_repair(self) -> dict[str, Finding]:
-        """The findings that need a remedy, also of the members that have answered under the same load."""
+        """The findings that need a remedy. If one is caused by load, the answering members with that sign are added."""
         shared = {
             member.name: finding
             for entry in self.entries

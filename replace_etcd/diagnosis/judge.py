@@ -11,8 +11,7 @@ Only a majority that follows one leader is authoritative. A member outside the m
 counts as failed even if it reports itself as healthy.
 
 An *account* is the text of a diagnosis: the causes, and then the state of the cluster. *Clues* are further evidence,
-which is shown if the cause is not known. A member *waits for peers* (`Finding.is_waiting`) if nothing is known
-against the member itself.
+which is shown if the cause is not known.
 """
 
 from collections.abc import Iterable, Mapping
@@ -183,7 +182,6 @@ def diagnose_member(finding: Finding, member: MemberEvidence, stateful_set: Stat
 
 
 def _member_diagnosis(pod: str, finding: Finding, remedy: Remedy | None) -> MemberDiagnosis:
-    """Return a finding and its remedy as the diagnosis of a member, without the passwords in its log."""
     log = [without_passwords(line) for line in finding.log]
     return MemberDiagnosis(
         pod=pod,
@@ -196,7 +194,6 @@ def _member_diagnosis(pod: str, finding: Finding, remedy: Remedy | None) -> Memb
 
 
 def _diagnose_failed_members(incident: ObservedIncident) -> list[MemberDiagnosis]:
-    """Return the diagnosis of each failed member."""
     return [
         _member_diagnosis(pod, finding, _remedy_for_member(incident, finding, incident.observed.member(pod)))
         for pod, finding in incident.findings.items()

@@ -1,4 +1,4 @@
-"""Says when a member cannot or should not stay on its volume, and offers `--new-volume` beside the repair. No I/O."""
+"""Offers a move to a new volume (`--new-volume`) if a member cannot or should not stay on its volume. No I/O."""
 
 from collections.abc import Mapping
 
@@ -16,14 +16,14 @@ from replace_etcd.observation.value import MemberEvidence, Observation
 
 def is_cured_by_move(member: MemberEvidence, cause: Cause | None) -> bool:
     """Whether the member has failed for a cause that another volume, perhaps on another node, does not have."""
-    is_too_slow = cause is Cause.PROBE and has_slow_disk(member)  # for its start
+    is_too_slow = cause is Cause.PROBE and has_slow_disk(member)  # the disk delays its start
     return is_too_slow or bool(cause and cause.has(Trait.OF_PLACE))
 
 
 def with_offer(
     remedy: Remedy, observed: Observation, diagnosis: EtcdDiagnosis, which: Mapping[str, str]
 ) -> Remedy:
-    """Add the command that moves the only member that has a problem. `which` names this etcd to a command."""
+    """Add the move as an alternative, if only one member has a problem. `which` has the options that name this etcd."""
     affected = [*(member.pod for member in diagnosis.failed), *(doubt.pod for doubt in diagnosis.doubts)]
     if (
         len(affected) != 1
@@ -57,7 +57,7 @@ def with_offer(
 
 
 def _start_would_refuse(observed: Observation, pod: str) -> bool:
-    """A move is a replacement, so the StatefulSet has to pass the same tests as before the advice to replace."""
+    """A move is a replacement, so `start` refuses an unproved template, a rollout, or too little memory here, too."""
     incident = incident_of(observed)
     if has_unproved_template(observed, incident.findings, pod) or rollout_in(incident).danger:
         return True

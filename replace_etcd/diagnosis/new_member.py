@@ -38,7 +38,7 @@ def _minor(text: str) -> int | None:
 
 
 def are_same_peers(urls: Iterable[str], others: Iterable[str]) -> bool:
-    """Whether etcd takes two lists of peer URLs for the same. It resolves the names if the texts differ."""
+    """Whether etcd would treat two lists of peer URLs as equal. It resolves names, so their spelling may differ."""
     return {*map(_endpoint, urls)} == {*map(_endpoint, others)}
 
 

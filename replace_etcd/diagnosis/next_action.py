@@ -1,4 +1,4 @@
-"""Says what cures an etcd. `diagnose`, `survey`, `plan`, `start`, `recover`, the pages and the notices all ask here.
+"""Chooses the one next action for an etcd. `diagnose`, `survey`, `plan`, `start`, `recover` and the pages all use it.
 
 The command that is advised accepts the same observation, and every other command refuses with this advice. No I/O.
 """
@@ -105,8 +105,8 @@ def assess(
 ) -> EtcdDiagnosis:
     """Return the diagnosis with its next action.
 
-    `obstacle` is why the StatefulSet allows no replacement. A command names the StatefulSet unless it `is_alone`.
-    `procedure` is that of a plan; by default the procedure that the manifest suggests.
+    `obstacle` says why the StatefulSet allows no replacement. With `is_alone`, the namespace has only this etcd, so
+    commands need not name it. `procedure` is that of a plan; by default the procedure that the manifest suggests.
     """
     incident = incident_of(observed)
     diagnosis = diagnosis_of(incident)
@@ -114,8 +114,8 @@ def assess(
     procedure = procedure or _suggested_procedure(observed)
     kind, remedy = next_action(incident, diagnosis, which, obstacle, procedure)
     has_other_advice = observed.unfinished_recovery or observed.deletion or kind is ActionKind.NOTHING
-    if not has_other_advice and (first := first_step(incident, diagnosis)):
-        kind, remedy = ActionKind.REPAIR, first
+    if not has_other_advice and (safety_step := first_step(incident, diagnosis)):
+        kind, remedy = ActionKind.REPAIR, safety_step
     elif not obstacle:
         remedy = with_offer(remedy, observed, diagnosis, which)
     changes_members = kind in (ActionKind.REPLACE, ActionKind.ADD_MEMBERS, ActionKind.RESTORE)
@@ -128,15 +128,15 @@ def assess(
     elif not has_other_advice:
         # The plan's remedy for an obstacle may end with the return to the update strategy.
         leads_to_plan = remedy.command_values == [ours("plan", **which)] and diagnosis.cure is Cure.REPLACE
-        run = ActionKind.REPLACE if leads_to_plan else kind
+        run_kind = ActionKind.REPLACE if leads_to_plan else kind
         before = _refusal_of_recover(kind, remedy, incident)
         if changes_members or leads_to_plan:
-            before = before or _edit_before(run, incident, procedure, which)
+            before = before or _edit_before(run_kind, incident, procedure, which)
         if before:
             why, remedy = before
             kind, diagnosis = ActionKind.REPAIR, ending_with(diagnosis, f"But {why}.")
-        elif run in (ActionKind.REPLACE, ActionKind.ADD_MEMBERS) or continuation(observed):
-            diagnosis = _with_rollout(diagnosis, run, incident, procedure)
+        elif run_kind in (ActionKind.REPLACE, ActionKind.ADD_MEMBERS) or continuation(observed):
+            diagnosis = _with_rollout(diagnosis, run_kind, incident, procedure)
     if NO_TEMPLATES in observed.unread and not diagnosis.is_healthy:
         diagnosis = with_unread(diagnosis, NO_TEMPLATES)
     action = NextAction(kind=kind, remedy=remedy)
@@ -196,7 +196,7 @@ def _edit_before(
 
 
 def _why_to_halt(incident: ObservedIncident, procedure: ReplacementProcedure) -> str:
-    """The runbook halts a rollout itself."""
+    """Return why a person has to halt a rollout first. The runbook halts a harmless rollout by itself."""
     unknown = unknown_strategy(incident.observed.stateful_set)
     return unknown or rollout_in(incident).why_to_halt(run_halts=procedure.uses_template)
 
@@ -204,7 +204,6 @@ def _why_to_halt(incident: ObservedIncident, procedure: ReplacementProcedure) ->
 def _with_rollout(
     diagnosis: EtcdDiagnosis, kind: ActionKind, incident: ObservedIncident, procedure: ReplacementProcedure
 ) -> EtcdDiagnosis:
-    """Add what becomes of a rollout that waits for the failed pods."""
     rollout = rollout_in(incident)
     if not (rollout.waiting and incident.findings):
         return diagnosis
@@ -216,7 +215,7 @@ def _with_rollout(
 
 
 def _look_before(action: NextAction, incident: ObservedIncident) -> NextAction | None:
-    """Less evidence must not lead to a more drastic step."""
+    """Return what to read before a replacement or a restore, so that missing evidence leads to no drastic step."""
     look = what_to_look_at(incident) if action.kind in (ActionKind.REPLACE, ActionKind.RESTORE) else None
     if look is None:
         return None
@@ -287,7 +286,7 @@ def next_action(  # noqa: PLR0911
 def _to_ask_survivors(observed: Observation) -> Remedy | None:
     """Only their answers show that the survivors have a quorum. After a denial, a run with a Secret asks as root.
 
-    An overview spares most Ready pods, and gives only a forecast.
+    None after a denial, because a run then asks as root; and None for a survey, which asks few Ready pods.
     """
     errors = why_unasked(observed)
     is_overview = len(errors) < sum(member.is_only_ready for member in observed.members)
@@ -316,7 +315,7 @@ def _without_failure(observed: Observation, diagnosis: EtcdDiagnosis, which: Map
 
 
 def _as_root(observed: Observation, why: str, which: Mapping[str, str]) -> Remedy:
-    """A run can ask as root only with a Secret. `start` refuses fewer than three members before it asks."""
+    """Return the run that asks as root, which needs a Secret. Below three members, `start` would refuse first."""
     command = ours("start" if len(observed.members) > 2 else "recover", **which)
     return (
         NEEDS_ROOT
@@ -341,7 +340,7 @@ def _after_lost_quorum(incident: ObservedIncident, diagnosis: EtcdDiagnosis, rem
 
 
 def _after_doubts(incident: ObservedIncident, pods: list[str]) -> Remedy:
-    """Every member answers. A member that is killed again and again for lack of memory needs a higher limit, too."""
+    """Return the remedy if all members answer, but these are in doubt. A repair, as after OOM kills, comes first."""
     if repair := remedy_to_run_repair(incident):
         return repair
     remedy = advise(f"check the disk, the node and the limits of {enumerated(pods)}")
@@ -424,7 +423,6 @@ def _is_named_by_initial_cluster(observed: Observation, pod: str, listed: list[M
 
 
 def _is_denied(observed: Observation) -> bool:
-    """Whether etcd wants another identity for a status or for the member list."""
     return any(map(denial_in, (*why_unasked(observed), str(observed.majority.why_no_members))))
 
 
@@ -448,24 +446,24 @@ def are_replaced_together(observed: Observation, diagnosis: EtcdDiagnosis, leavi
 def _several(
     observed: Observation, diagnosis: EtcdDiagnosis, leaving: list[Member], obstacle: str
 ) -> Advice | None:
-    """etcd adds no member while another is disconnected. A recovery adds several, and a replacement one at a time."""
+    """Return what several failed members need first, because etcd adds no member while another is disconnected."""
     are_down = all(
         each.cause is not Cause.NODE_DOWN and each.pod not in observed.statuses for each in diagnosis.failed
     )
     if are_down and not obstacle and recovery_adds_members(observed.stateful_set, observed.container):
         if not leaving:
             return ActionKind.ADD_MEMBERS, add_by_recovery(observed.stateful_set)
-        first = leaving
+        to_remove = leaving
         then: Sentence = ["add them again with ", ours("recover"), ", which restores nothing"]
     else:
         # A learner that answers is not the member to replace while another pod has no member.
         answering = {status.member_id for status in observed.following.values() if status.learner}
-        first = [each for each in leaving if each is not leaving[0] or each.id in answering]
+        to_remove = [each for each in leaving if each is not leaving[0] or each.id in answering]
         then = "diagnose again"
-    if not first:
+    if not to_remove:
         return None
     reasons = "etcd adds no member while another is disconnected or a learner", "the removal loses no write"
-    return ActionKind.REPAIR, remedy_to_remove(observed, first).because(*reasons).then(then)
+    return ActionKind.REPAIR, remedy_to_remove(observed, to_remove).because(*reasons).then(then)
 
 
 def _unsettled(incident: ObservedIncident, survivors: ClusterHealth, failed: list[str]) -> Advice | None:

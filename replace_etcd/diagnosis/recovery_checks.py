@@ -22,7 +22,7 @@ def check_start_of_pods(observed: Observation, *, may_restore: bool) -> list[Che
 
 
 def _check_partition(observed: Observation) -> list[Check]:
-    """A lower partition would be no remedy: the rollout could then restart a member that still runs."""
+    """Refuse a rollout that stands at a partition. A lower partition is no remedy: it could restart a live member."""
     stateful_set = observed.stateful_set
     is_rolled_out = stateful_set.current_revision == stateful_set.update_revision
     if is_rolled_out or not stateful_set.update_strategy.partition:
@@ -59,7 +59,7 @@ def check_rollout_before_addition(incident: ObservedIncident, then: str) -> list
 
 
 def check_start_of_learners(observed: Observation) -> list[Check]:
-    """Check the start as for an image that adds no member, because the run adds each learner itself.
+    """Check the start of learner Pods. The run adds each learner itself, so no script may change the members.
 
     A preStop hook does no harm here: a learner Pod has none, and the pods that stop have no member.
     """

@@ -39,7 +39,7 @@ class Rollout:
     waiting: list[str]
     """The survivors that the rollout has yet to restart."""
     damage: str = ""
-    """What a failed pod has lost since it got the new template, unless the template is known to be innocent."""
+    """What a failed pod has lost since it got the new template; empty if the template is not the cause."""
 
     @property
     def harm(self) -> str:
@@ -63,7 +63,7 @@ class Rollout:
         return f"its controller would undo OnDelete, so the rollout could restart {', '.join(self.waiting)}"
 
     def why_to_halt(self, *, run_halts: bool) -> str:
-        """Return why a person has to halt the rollout before a replacement. `run_halts` if that sets `OnDelete`."""
+        """Return why a person has to halt the rollout before a replacement. `run_halts` if the run sets `OnDelete`."""
         return self.harm if run_halts else self.danger
 
     @property
@@ -141,9 +141,9 @@ def check_strategy(stateful_set: StatefulSet, then: str = START_AGAIN) -> list[C
 
 
 def remedy_to_stop(stateful_set: StatefulSet, rollout: Rollout, then: str = "diagnose again") -> Remedy:
-    """Return the patch that sets `OnDelete`. It notes the former strategy only if `recover` may finish that rollout.
+    """Return the patch that sets `OnDelete`. It saves the former strategy only if `recover` may finish the rollout.
 
-    `recover` restarts every outdated pod, also below a partition.
+    `recover` restarts every outdated pod, so it must not finish a rollout that has a partition.
     """
     command, last = kubectl_commands.stop_rollouts(stateful_set), KEEP_STOPPED
     is_staged = bool(stateful_set.update_strategy.partition)

@@ -49,11 +49,11 @@ DIAGNOSIS_SECONDS = 3.0
 LASTING_SECONDS = 60.0
 """After this long, a person must fix a cause that may pass by itself."""
 LOOK_SECONDS = 10.0
-"""The same as `DIAGNOSIS_SECONDS` for the whole etcd, whose diagnosis costs every member an exec."""
+"""The interval between diagnoses of the whole etcd, each of which costs every member an exec."""
 DOWN_SECONDS = 10.0
 """Another member counts as down only after this long, because a restart or one lost answer takes less."""
 STARTING_SECONDS = 60.0
-"""The same while Kubernetes is replacing that member's pod: the first mount of a new pod often fails once."""
+"""Replaces `DOWN_SECONDS` while Kubernetes recreates the member's pod, because a first mount often fails once."""
 CREATING = ("ContainerCreating", "PodInitializing")
 WHILE_WAITING = WaitLimits(answer=2.0, comparison=0.0)
 FOR_THE_RESULT = replace(BRIEFLY, comparison=0.0)
@@ -130,7 +130,7 @@ class PodWatch:
 
 
 def _may_be_joining(case: Case, finding: Finding) -> bool:
-    """A member that is receiving its snapshot does not answer either; the step reports that case itself."""
+    """Whether the finding is normal for a joining member, which does not answer while it receives its snapshot."""
     if case.is_between_crashes:  # the step may have cured the data, and a start script may give up at first
         return finding.is_symptom or finding.cause.cure is not Cure.REPAIR
     is_silent = finding.cause in (Cause.HANGS, Cause.STARTING) or (
@@ -144,9 +144,8 @@ def needs_a_person(finding: Finding, member: MemberEvidence, seconds: float) -> 
     status = member.container_status
     if status.waiting.reason in FINAL_REASONS:
         return True
-    is_cordoned = (
-        CORDONED in finding.said
-    )  # another replacement may have cordoned the node, and will uncordon it
+    # Another replacement may have cordoned the node, and will uncordon it.
+    is_cordoned = CORDONED in finding.said
     if finding.cause.has(Trait.MAY_PASS) and seconds >= LASTING_SECONDS and not is_cordoned:
         return True
     has_crashed = not member.is_running or finding.cause in (Cause.PROBE, Cause.OUT_OF_MEMORY)
@@ -197,7 +196,7 @@ class EtcdWatch:
         self._due = time.monotonic() + LOOK_SECONDS
         self._has_looked = False
         self._observed: Observation | None = None
-        """Only while another member is down."""
+        """None unless another member is down."""
         self._down: dict[str, Finding] = {}
 
     @property
@@ -209,12 +208,12 @@ class EtcdWatch:
         return [each.name for each in down if needs_a_person(self._down[each.name], each, 0)]
 
     async def explained(self, state: Failure | str, *, at_once: bool = False) -> Failure:
-        """Return the state of a wait, after each other member that is down and its cause."""
+        """Return the causes of the other members that are down, followed by the state of the wait."""
         await self._look(at_once=at_once)
         return Failure.of(*self._causes, state)
 
     async def describe(self, state: str) -> str:
-        """Return what the step waits for, and then why members are down; for a step that has stopped them itself."""
+        """Return the state of the wait, followed by why members are down; for a step that has stopped them itself."""
         await self._look(at_once=False)
         return Failure.of(state, *self._causes).description
 
@@ -233,7 +232,7 @@ class EtcdWatch:
         """Return why a poll for the new member in `pod` was unsuccessful; `CannotStart` if waiting cannot help."""
         watch = self._pods.setdefault(pod, PodWatch(self._tools, self._target))
         own = await watch.failure(pod)
-        # Another member's failure also shows in the new member's log, so the new member is never blamed unchecked.
+        # Another member's failure also shows in the new member's log, so look at the others before blaming it.
         is_blamed = own is not None and (watch.waiting_cannot_help or not self._has_looked)
         await self.must_be_able_to_have_quorum(with_own_vote=not is_learner, at_once=is_blamed)
         if self._observed and pod in self._observed.statuses:
@@ -285,7 +284,7 @@ def with_diagnosis(
 
 @asynccontextmanager
 async def unless_quorum_is_lost(tools: Toolbox, target: Target) -> AsyncIterator[None]:
-    """Let an error of the block be retried only while the other members may have a quorum again, and name them."""
+    """Add the causes of members that are down to a transient error; `CannotStart` if the quorum cannot return."""
     try:
         yield
     except TRANSIENT_ERRORS as error:

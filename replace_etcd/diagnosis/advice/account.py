@@ -10,7 +10,7 @@ from replace_etcd.observation.value import Unread
 
 
 class Described(Protocol):
-    """What is known against one member."""
+    """A finding or a doubt about one member."""
 
     @property
     def text(self) -> str:
@@ -18,13 +18,13 @@ class Described(Protocol):
 
     @property
     def parts(self) -> Failure | None:
-        """The same clause, with its evidence apart."""
+        """The clause of `text`, with its evidence in separate fields."""
 
 
 def account_of(
     *causes: str | Mapping[str, Described], state: Sequence[str], members: int = 0
 ) -> dict[str, Any]:
-    """Return the fields of a diagnosis. A cause is a sentence, or the findings by pod, of these many `members`."""
+    """Return the text fields of a diagnosis of `members` replicas. Each cause is a sentence, or the findings by pod."""
     sentences, statements = list[str](), list[Statement]()
     for cause in causes:
         if isinstance(cause, str):
@@ -33,12 +33,12 @@ def account_of(
         else:
             sentences += [f"{pod} {each.text}." for pod, each in cause.items()]
             statements += _shared(cause, members)
-    rest = " ".join(filter(None, state))
-    return {"summary": " ".join([*sentences, rest]).strip(), "causes": statements, "state": rest}
+    state_text = " ".join(filter(None, state))
+    return {"summary": " ".join([*sentences, state_text]).strip(), "causes": statements, "state": state_text}
 
 
 def with_unread(diagnosis: EtcdDiagnosis, fact: Unread) -> EtcdDiagnosis:
-    """Return the diagnosis with a last sentence about evidence that could have changed its advice."""
+    """Return the diagnosis with a last sentence that names the evidence which could not be read."""
     return ending_with(diagnosis, f"Not read: {fact.what}, because {fact.why}.")
 
 
@@ -59,6 +59,7 @@ def ending_with(diagnosis: EtcdDiagnosis, sentence: str) -> EtcdDiagnosis:
 
 
 def _shared(findings: Mapping[str, Described], members: int) -> list[Statement]:
+    """Return one statement for each clause, so that members with the same cause share a line."""
     by_clause: dict[str, dict[str, Failure]] = {}
     for pod, finding in findings.items():
         parts = finding.parts or Failure(cause=finding.text)
@@ -67,7 +68,7 @@ def _shared(findings: Mapping[str, Described], members: int) -> list[Statement]:
 
 
 def _statement(clause: str, alike: Mapping[str, Failure], members: int) -> Statement:
-    """If the members' evidence differs, that of the first stands for all. `failed` has the evidence of each."""
+    """If the members' evidence differs, only the first member's is shown. `EtcdDiagnosis.failed` has the rest."""
     quotes = {
         pod: (*([f"`{each.said}`"] if each.said else []), *each.findings) for pod, each in alike.items()
     }

@@ -1,4 +1,4 @@
-"""Says why an etcd would not come back if all its pods were restarted, and what stays suspended. No I/O."""
+"""Warns if an etcd would not come back after a restart of all its pods, or may have lost its data in one. No I/O."""
 
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
@@ -35,21 +35,21 @@ class Cautions(NamedTuple):
 
     in_detail: Sequence[str] = ()
     in_brief: Sequence[str] = ()
-    """The same with one line for each way in which a restart destroys something, or else for all its risks."""
+    """Like `in_detail`, but a restart gets one line for each way in which it destroys something, or else `IN_BRIEF`."""
 
 
 def cautions_about(observed: Observation) -> Cautions:
-    """Return a paragraph for each reason."""
+    """Return the cautions, with one paragraph for each reason."""
     reasons = reasons_against_restart(observed) if observed.container and observed.members else []
     unreadable = [UNREADABLE] if has_unreadable_note(observed.stateful_set) else []
     emptied = [MAY_BE_EMPTY] if _may_have_been_emptied(observed) else []
-    of_restart = [f"{WOULD_NOT}. {as_sentence(why)}" for why in reasons]
-    in_brief = ([*_losses_by_restart(observed)] or [IN_BRIEF]) if of_restart else []
-    return Cautions([*emptied, *of_restart, *unreadable], [*emptied, *in_brief, *unreadable])
+    restart_risks = [f"{WOULD_NOT}. {as_sentence(why)}" for why in reasons]
+    in_brief = ([*_losses_by_restart(observed)] or [IN_BRIEF]) if restart_risks else []
+    return Cautions([*emptied, *restart_risks, *unreadable], [*emptied, *in_brief, *unreadable])
 
 
 def _losses_by_restart(observed: Observation) -> Iterator[str]:
-    """These matter today, because people restart pods while they look for a cure."""
+    """These are shown without `--verbose`, because people restart pods while they look for a cure."""
     if has_option(observed):
         yield f"With {VARIABLE} on, a pod that starts without a quorum deletes its data."
     if _has_data_in_pods(observed):
@@ -77,7 +77,7 @@ def _may_have_been_emptied(observed: Observation) -> bool:
 
 
 def reasons_against_restart(observed: Observation) -> Iterator[str]:
-    """Yield each reason, with what would prevent it."""
+    """Yield each reason why etcd would not come back after a restart of all pods, with the setting that helps."""
     container = observed.container
     if has_option(observed):
         remedy = "The pod template has it off, but each pod keeps it until that pod is created again"

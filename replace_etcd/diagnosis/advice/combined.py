@@ -1,4 +1,4 @@
-"""Puts the remedies of all failed members together. Whatever restarts a member is one command: `recover`. No I/O."""
+"""Combines the remedies of all failed members. Every remedy that restarts a member becomes `recover`. No I/O."""
 
 from collections.abc import Mapping
 from dataclasses import replace
@@ -42,7 +42,7 @@ NO_QUORUM = "a member cannot be replaced without a quorum"
 IF_NONE_RETURNS = "if no failed member can be brought back"
 DIAGNOSE_AGAIN = "diagnose again"
 NOT_LISTED = ("deadline", "room", "action", "why", "otherwise")
-"""The names of a finding of which one value stands for all members."""
+"""The keys of `Finding.names` whose values are not enumerated: the greatest value stands for all members."""
 
 
 def remedy_to_run_repair(incident: ObservedIncident) -> Remedy | None:
@@ -54,7 +54,7 @@ def remedy_to_run_repair(incident: ObservedIncident) -> Remedy | None:
 
 
 def _as_one_action(changes: Remedy) -> Remedy:
-    """One run makes all the changes, so they are no steps for a person."""
+    """Turn several changes into one step, because one run makes them all. The changes become that step's reasons."""
     advice = changes.advice
     if len(advice.steps) == 1:
         return changes
@@ -74,7 +74,7 @@ def advises_repair(remedy: Remedy | None) -> bool:
 
 
 def repair_or(incident: ObservedIncident, needed: Remedy) -> Remedy:
-    """Return the repair; if no run may make it, what is needed and what stands in the way."""
+    """Return the remedy that runs the repair; if the repair has an obstacle, that obstacle; otherwise `needed`."""
     if obstacle := why_not_repaired(incident):
         cure = f"the cure is to {actions_of(needed)}, but there is an obstacle"
         return obstacle.because(*needed.advice.why, cure)
@@ -82,7 +82,7 @@ def repair_or(incident: ObservedIncident, needed: Remedy) -> Remedy:
 
 
 def cure_of_first_install(incident: ObservedIncident) -> str:
-    """Return what the members need if no earlier template has ever served."""
+    """Return in words what would cure the members if this were a first installation, without earlier templates."""
     as_new = replace(incident, observed=replace(incident.observed, revisions=[]))
     remedy = remedy_to_repair(as_new, as_new.own_causes)
     if remedy is None or advises_repair(remedy):
@@ -111,9 +111,10 @@ def remedy_to_prove_template(incident: ObservedIncident) -> Remedy | None:
 
 
 def first_step(incident: ObservedIncident, diagnosis: EtcdDiagnosis) -> Remedy | None:
-    """Return what takes the place of every other remedy while a pod that starts could delete its data.
+    """Return the step that turns off ETCD_DISASTER_RECOVERY, with which a pod that starts could delete its data.
 
-    Almost any remedy starts a pod, if only by letting the kubelet succeed. A repair and a restore need no such step.
+    That step replaces the diagnosis's remedy, because almost any remedy lets a pod start. The result is None if the
+    peers are healthy, if the remedy starts no pod, or if it is a repair or a restore: those turn the option off.
     """
     observed = incident.observed
     is_replacing = observed.kept_stopped or observed.unfinished_replacement
@@ -146,7 +147,7 @@ def remedy_for_finding(finding: Finding, member: MemberEvidence, stateful_set: S
 
 
 def remedy_to_change(stateful_set: StatefulSet, change: Change, member: MemberEvidence) -> Remedy:
-    """Return the edit for a pod that does not serve, while a replacement has the lock that a repair would need."""
+    """Return the `kubectl` commands that make a change while a replacement has the lock, so that no repair can run."""
     namespace, name = stateful_set.namespace, stateful_set.name
     if change.is_by_hand:
         return remedy_to_change_by_hand(stateful_set, change)
@@ -189,7 +190,7 @@ def remedy_to_repair(incident: ObservedIncident, findings: Mapping[str, Finding]
             changes.append(_remedy_to_make(change, member, incident))
         elif remedy := remedy_outside_template(finding, member, observed.stateful_set, observed):
             others[pod] = remedy
-    if repair := next(filter(advises_repair, changes), None):  # the next diagnosis has what is left
+    if repair := next(filter(advises_repair, changes), None):  # the next diagnosis shows the rest
         return repair
     # A member that only waits for the others needs no advice of its own. Without a quorum, it may show any symptom.
     needed = {

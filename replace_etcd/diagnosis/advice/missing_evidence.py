@@ -1,7 +1,7 @@
-"""Says what a person has to look at before a replacement or a restore that rests on a symptom alone. No I/O.
+"""Says what a person has to look at before a replacement or a restore, if only a symptom is known. No I/O.
 
-Evidence that was not read may show a cause that a new member would have, too. And the survivors prove only the Secrets
-and ConfigMaps with which they have started.
+Evidence that was not read may show a cause that a new member would have, too. So may a Secret or a ConfigMap that has
+changed since the survivors started.
 """
 
 import math
@@ -34,8 +34,8 @@ def what_to_look_at(incident: ObservedIncident) -> Remedy | None:
         pod: finding for pod, finding in incident.findings.items() if finding.cause.cure is Cure.REPLACE
     }
     unexplained = {pod: finding for pod, finding in to_replace.items() if finding.is_symptom}
-    lost = len(to_replace) - len(unexplained)
-    if not observed.has_majority and observed.voters - lost < observed.quorum:
+    explained = len(to_replace) - len(unexplained)
+    if not observed.has_majority and observed.voters - explained < observed.quorum:
         return None
     for pod, finding in unexplained.items():
         if look := _unread(observed.member(pod), observed.namespace):
@@ -46,7 +46,7 @@ def what_to_look_at(incident: ObservedIncident) -> Remedy | None:
 
 
 def _unasked(observed: Observation) -> Remedy | None:
-    """`recover` refuses to stop these members."""
+    """Return how to reach the members that may be serving. `recover` would refuse to stop them."""
     if not (unknown := unasked(not_to_stop(states_in(observed), observed.voters))):
         return None
     remedy = remedy_for_unknown(unknown).because("a Ready member could not be asked, and may serve")
@@ -54,7 +54,7 @@ def _unasked(observed: Observation) -> Remedy | None:
 
 
 def _unknown_past(observed: Observation) -> Remedy | None:
-    """If the members whose logs were not read have no data either, there is nothing to restore."""
+    """Ask for a log if only members with unread logs may have data. If they have none, nothing can be restored."""
     others = [member for member in observed.members if not has_no_history(member)]
     has_lost_node = any(member.node and not member.node.is_ready for member in others)
     are_unread = (
@@ -105,7 +105,7 @@ def _unproved_input(observed: Observation, pod: str) -> Remedy | None:
 
 
 def _last_proof(observed: Observation) -> tuple[datetime, str]:
-    """Return until when the inputs are known to have let etcd start, and that moment in words."""
+    """Return the last time at which the Secrets and ConfigMaps let etcd start, and that event in words."""
     ages = [seconds_running(observed.member(pod), observed.now) for pod in observed.statuses]
     if known := [*filter(math.isfinite, ages)]:
         return observed.now - timedelta(seconds=min(known)), f"the start of {enumerated(observed.statuses)}"

@@ -50,7 +50,7 @@ def for_port(remedy: Remedy, member: MemberEvidence, _: StatefulSet, observed: O
 
 
 def for_lock(remedy: Remedy, member: MemberEvidence, _: StatefulSet, observed: Observation | None) -> Remedy:
-    """The same for a lock, if a process of the pod can have that lock. A lock from outside would outlast the pod."""
+    """Begin with the deletion of the pod if one of its processes may hold the lock. Any other lock would outlast it."""
     pod = member.pod or Pod()
     volumes = {mount.name for mount in member.own_container.mounts if pod.volume(mount.name).claim_name}
     others = [each for each in pod.lasting_containers if each.name != member.container]
@@ -106,7 +106,7 @@ def _harm_of_next_pod(member: MemberEvidence, pod: Pod, observed: Observation) -
     proved = [observed.pods[name].revision for name in observed.following if name in observed.pods]
     if revision and revision not in (pod.revision, *proved):
         return "no member serves with the template of its next pod"
-    if is_outdated(pod, found) and not is_kept_back and would_leave_data(observed, member, []):
+    if is_outdated(pod, stateful_set) and not keeps_revision and would_leave_data(observed, member, []):
         return "its next pod would look for the data in another place"
-    shortfall = shortfall_of(observed, found.template, *held_back_templates(observed, [member.name]))
+    shortfall = shortfall_of(observed, stateful_set.template, *held_back_templates(observed, [member.name]))
     return "its next pod would have too little memory" if shortfall and not shortfall.is_tolerable else ""

@@ -98,7 +98,7 @@ FIX_ACCESS = Remedy.of(
 
 
 def remedy_to_ask(said: Collection[str]) -> Remedy:
-    """Return the remedy for the first known error among these messages of etcdctl or the API server."""
+    """Return the remedy for members that could not be asked, by the first known error among the messages `said`."""
     text = "\n".join(said)
     if denial_in(text):
         return SET_PASSWORD if LOGIN_FAILED in text else NEEDS_ROOT

@@ -15,7 +15,7 @@ AFTER_SILENCE = Remedy.of(
 
 
 def may_be_serving(unknown: Mapping[str, Unknown]) -> str:
-    """Return the clause with which a diagnosis, a plan or a refusal begins."""
+    """Return the clause that names the members which could not be asked. A diagnosis or a refusal begins with it."""
     return f"etcd may be serving: {enumerated(unknown)} could not be asked"
 
 

@@ -1,4 +1,4 @@
-"""The commands by which a person chooses whose data is right, before a replacement or after it. No I/O."""
+"""Builds the commands with which a person chooses whose data is right, and restores or deletes kept data. No I/O."""
 
 from collections.abc import Mapping, Sequence
 

@@ -1,1 +1,1 @@
-"""Why one member fails: `table.py` has each cause, and the signs beside it read the evidence."""
+"""Finds why an etcd or a member fails. `table.py` lists the causes; a *sign* is the function that detects a cause."""

@@ -1,4 +1,4 @@
-"""The form of an entry in the table of causes that is about the whole etcd, and not about one member. No I/O."""
+"""Defines `EtcdEntry`: a row of the table of causes that is about the whole etcd, not about one member. No I/O."""
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
@@ -33,9 +33,9 @@ class Explains(Enum):
     SYMPTOMS = auto()
     """The failure of each member that has no cause of its own. Those members get this cause's remedy."""
     FINDINGS = auto()
-    """Why the members have their findings. What the sign does not replace stays as it was found."""
+    """Why the members have their findings. The explanation is put before the existing diagnosis."""
     WHEREABOUTS = auto()
-    """Where further data may be. The diagnosis stays as it was found, and ends with the evidence."""
+    """Where more data may be. The evidence is appended to the existing diagnosis."""
 
 
 @dataclass(frozen=True)
@@ -48,14 +48,14 @@ class Explanation:
     failed: list[MemberDiagnosis] | None = None
     """Takes the place of the members' own diagnoses."""
     basis: EtcdDiagnosis | None = None
-    """For `FINDINGS`: the diagnosis before which the causes stand."""
+    """For `FINDINGS`: the diagnosis that follows the causes; by default the existing diagnosis."""
     clues: Clues | None = None
     """For an `OUTAGE` whose own cause is not known."""
 
 
 @dataclass(frozen=True)
 class EtcdEntry:
-    """One cause of the whole etcd. Its sign also gets the diagnosis that holds without this cause."""
+    """One cause of the whole etcd. Its sign gets the incident, and the diagnosis that was made without this cause."""
 
     name: str
     explains: Explains
@@ -65,11 +65,11 @@ class EtcdEntry:
     consequence: str = NO_CURE
     """What the cause does to the data and the service."""
     in_replacement: bool = False
-    """Whether the cause counts during an unfinished replacement, which otherwise explains the `SYMPTOMS` itself."""
+    """Whether a cause of `SYMPTOMS` counts during an unfinished replacement, which usually explains them itself."""
     cure: Cure = Cure.REPAIR
     """The cure of `SYMPTOMS`, unless the quorum is lost."""
     beside_unknown: bool = False
-    """Whether the evidence holds while etcd may be serving. Otherwise an outage and its symptoms have to be known."""
+    """Whether a cause of an `OUTAGE` or of `SYMPTOMS` counts even if members that were not reached may be a quorum."""
 
     def diagnosis(self, incident: ObservedIncident, found: EtcdDiagnosis) -> EtcdDiagnosis | None:
         """Return the diagnosis with this cause, if the incident has its evidence."""

@@ -1,4 +1,4 @@
-"""The evidence for the causes of the whole etcd, each with its remedy. No I/O."""
+"""The signs of the causes of the whole etcd. Each returns its evidence and remedy if its docstring holds. No I/O."""
 
 from collections.abc import Callable
 from dataclasses import replace
@@ -61,7 +61,7 @@ WHOSE_DATA = Remedy.of(
 def shown_by(
     read: Callable[[Observation], tuple[str, Remedy] | None],
 ) -> Callable[[ObservedIncident, EtcdDiagnosis], Explanation | None]:
-    """Return the sign of a function that needs only the observation."""
+    """Turn a function that needs only the observation, and returns a sentence and a remedy, into a sign."""
 
     def sign(incident: ObservedIncident, _: EtcdDiagnosis) -> Explanation | None:
         found = read(incident.observed)
@@ -116,7 +116,7 @@ def moved_data(incident: ObservedIncident, found: EtcdDiagnosis) -> Explanation 
 
 
 def _move_before_all_have_started(incident: ObservedIncident) -> Explanation | None:
-    """Pods start one after another, and only the last pod shows whether the rollback is right. No restore helps yet."""
+    """The pods that have started show a moved directory. Advise to start the other pods, which confirm the move."""
     observed = incident.observed
     if may_regain_quorum(observed, incident.findings) or not may_be_empty(observed):
         return None
@@ -138,7 +138,7 @@ def _move_before_all_have_started(incident: ObservedIncident) -> Explanation | N
 
 
 def other_volumes(incident: ObservedIncident, found: EtcdDiagnosis) -> Explanation | None:
-    """The members have found no data, and have had other volumes."""
+    """The members have found no data, and have had other volumes before, which may still have the data."""
     as_new = never_formed(incident, found)
     if not (as_new and as_new.remedy and (volumes := earlier_volumes(incident.observed))):
         return None
@@ -188,7 +188,7 @@ def released_volumes(incident: ObservedIncident, found: EtcdDiagnosis) -> Explan
 
 
 def new_authority(incident: ObservedIncident, found: EtcdDiagnosis) -> Explanation | None:
-    """The members that have started since the change of the authority are turned away by the others."""
+    """The certificate authority has changed, and the older members reject those that have started since."""
     is_advised = found.remedy and any(member.cause is Cause.CERTIFICATE for member in found.failed)
     if not (is_advised and repair_of_authority(incident.observed, incident.findings)):
         return None
@@ -235,7 +235,7 @@ def unpublished_names(incident: ObservedIncident, _: EtcdDiagnosis) -> Explanati
 
 
 def held_back(incident: ObservedIncident, _: EtcdDiagnosis) -> Explanation | None:
-    """With OrderedReady, a pod that never becomes Ready keeps away the pods whose data would give it a quorum."""
+    """With OrderedReady, a pod that never becomes Ready holds back the pods that it needs for a quorum."""
     observed = incident.observed
     if not (waiting := pods_held_back(observed)):
         return None
@@ -313,14 +313,13 @@ def full_database(incident: ObservedIncident, _: EtcdDiagnosis) -> Explanation |
 
 
 def _survivors(incident: ObservedIncident) -> Statuses:
-    """Return the members of the majority, except those with other data."""
     following = incident.observed.following if incident.observed.has_majority else {}
     wrong = [pod for pod, each in incident.findings.items() if each.cause.has(Trait.OWN_DATA)]
     return {pod: status for pod, status in following.items() if pod not in wrong}
 
 
 def _unexplained_alarms(incident: ObservedIncident) -> list[Alarm]:
-    """An alarm outlives its member, even through a restore. A replacement disarms only that of the failed member."""
+    """Return the alarms that a replacement would not end: it disarms only the alarm of the failed member."""
     observed, survivors = incident.observed, _survivors(incident)
     ids = {ALL_MEMBERS, *(status.member_id for status in survivors.values())}
     has_learner = any(each.learner for each in survivors.values())
@@ -337,7 +336,7 @@ def _unexplained_alarms(incident: ObservedIncident) -> list[Alarm]:
 
 
 def _alarms(observed: Observation, survivors: Statuses) -> list[Alarm]:
-    """Return the listed alarms; without that list, the NOSPACE alarms in a status. CORRUPT needs the hashes, too."""
+    """Return the listed alarms, or else those in a status. CORRUPT in a status is ignored: the hashes must judge it."""
     if not survivors:
         return []
     if observed.majority.alarms is not None:

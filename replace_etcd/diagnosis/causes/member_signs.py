@@ -1,4 +1,4 @@
-"""The evidence from comparing one member with the majority, the member list, or a replacement's record. No I/O."""
+"""The signs that compare one member with the majority, the member list, or a replacement's record. No I/O."""
 
 from collections import Counter
 from collections.abc import Collection, Hashable, Mapping, Sequence
@@ -74,7 +74,7 @@ def learner(case: Case) -> Evidence | None:
 
 
 def own_history(*, needs_decision: bool) -> Sign:
-    """Return the sign that a member answers with a history of its own, about which a person may have to decide."""
+    """Return the sign that a member has a history of its own. It `needs_decision` if it may have the only copy."""
 
     def sign(case: Case) -> Evidence | None:
         etcd, member = case.etcd, case.member
@@ -110,7 +110,7 @@ def _how_apart(member: MemberEvidence, etcd: Observation) -> str:
 
 
 def denial(case: Case) -> Evidence | None:
-    """The member has rejected the identity of `etcdctl`. What its log says of a failed peer is not its problem."""
+    """The member has rejected the identity of `etcdctl`. So it runs, whatever its log says about a failed peer."""
     answer = case.member.answer
     return Evidence(answer.words) if case.etcd and answer and answer.is_denied else None
 
@@ -136,7 +136,7 @@ def awaits_replacement(case: Case) -> Evidence | None:
 
 
 def still_listed(case: Case) -> Evidence | None:
-    """The data may belong to an earlier member of this name, but etcd also logs a proxy's 403 as a removal."""
+    """The log reports a removal, but the member is listed. Its data may be a predecessor's, or a proxy has sent 403."""
     member, finding = case.member, case.findings[case.member.name]
     listed = (case.etcd and case.etcd.majority.members) or []
     is_listed = any(each.started and belongs_to(each, member.name) for each in listed)
@@ -144,7 +144,7 @@ def still_listed(case: Case) -> Evidence | None:
 
 
 def not_listed(case: Case) -> Evidence | None:
-    """A pod whose member was removed fails in many ways. Network and probe failures need not affect a new member."""
+    """The member is not listed, which explains its failure, unless a new member would have that failure, too."""
     member, finding = case.member, case.findings[case.member.name]
     is_stuck = finding.is_symptom and member.is_running and not case.is_between_crashes
     could_start = finding.cause.cure is not Cure.REPAIR or finding.cause.has(Trait.OF_NO_QUORUM) or is_stuck

@@ -1,7 +1,8 @@
-"""The evidence about a member's connections to its peers. No I/O.
+"""The signs about a member's connections to its peers. No I/O.
 
 A member that logs failed connections shows a symptom. Most often the peer has no pod, does not run, or is too slow.
-Only a failed attempt to connect to a peer that listens is evidence against the network.
+Only a failed attempt to connect to a peer that listens is evidence against the network. Such a peer is *settled*: it
+runs, and has answered or has had the time to start.
 
 While an attempt hangs, etcd keeps logging the error of the attempt before. So even the newest line may be out of date,
 and a trial with another result refutes the log.
@@ -125,7 +126,7 @@ def untrusted_peer(case: Case) -> Evidence | None:
 
 
 def unless_unreachable(of_handshake: Sign) -> Sign:
-    """Return a sign that counts unless the member's trials fail before any handshake.
+    """Return a sign like `of_handshake` that does not count if the member's trials fail before any handshake.
 
     A trial that succeeds refutes nothing: `etcdctl` reads the authority's file now, and etcd has read it at its start.
     """
@@ -139,7 +140,7 @@ def closed_port(case: Case) -> Evidence | None:
 
 
 def undelivered_packets(case: Case) -> Evidence | None:
-    """No connection to the present address of a peer that runs comes about."""
+    """The packets between the member and the present address of a running peer are dropped or have no route."""
     if trials := _trials(case, Reach.NO_ROUTE):
         return _of_trial(trials[0], LoggedCause.PEERS_UNREACHABLE)
     unanswered = [each for each in _trials(case, Reach.NO_ANSWER) if each.source != case.member.name]
@@ -154,8 +155,8 @@ def undelivered_packets(case: Case) -> Evidence | None:
     ):
         return Evidence(_cause_in(errors[-1]), logged_cause=LoggedCause.PEERS_UNREACHABLE)
     if dropped := [each for each in _timeouts(case) if each.by_address in (Reach.NO_ANSWER, Reach.NO_ROUTE)]:
-        found = _of_trial(dropped[0], LoggedCause.PEERS_UNREACHABLE)
-        return replace(found, facts=[*found.facts, "the pod's IP address does not answer either"])
+        evidence = _of_trial(dropped[0], LoggedCause.PEERS_UNREACHABLE)
+        return replace(evidence, facts=[*evidence.facts, "the pod's IP address does not answer either"])
     # The member answers in its own pod, so it does not hang.
     unanswered = [each for each in unanswered if each.by_address not in _DELIVERED]
     return (
@@ -165,36 +166,36 @@ def undelivered_packets(case: Case) -> Evidence | None:
 
 def lost_connection(case: Case) -> Evidence | None:
     """The member logs failed connections to a peer that has been running long enough to be reached."""
-    found = case.logged
-    if not found or found.logged_cause not in OF_PEERS:
+    logged = case.logged
+    if not logged or logged.logged_cause not in OF_PEERS:
         return None
     is_alone = case.etcd is None or _misses_own_name(case)
-    has_joined_none = found.fatal and case.etcd is not None and case.etcd.has_majority
+    has_joined_none = logged.fatal and case.etcd is not None and case.etcd.has_majority
     peers = _peers(case)
     settled = _settled(case)
     is_settled = peers and (
         len(settled) == len(peers) or any(_is_of_settled_peer(each, case) for each in _errors(case))
     )
     return (
-        Evidence(found.quote, logged_cause=found.logged_cause)
+        Evidence(logged.quote, logged_cause=logged.logged_cause)
         if is_alone or has_joined_none or is_settled
         else None
     )
 
 
 def nobody_to_join(case: Case) -> Evidence | None:
-    """etcd exits for lack of peers only when it has no data, and has to join."""
-    found, etcd = case.logged, case.etcd
-    if not (found and found.fatal and found.logged_cause in OF_PEERS and etcd) or etcd.has_majority:
+    """etcd has exited because it found no peer. It does that only if it has no data, and has to join."""
+    logged, etcd = case.logged, case.etcd
+    if not (logged and logged.fatal and logged.logged_cause in OF_PEERS and etcd) or etcd.has_majority:
         return None
     is_explained = _misses_own_name(case) or _unresolved_name(case) or undelivered_packets(case)
-    return None if is_explained else Evidence(found.quote)
+    return None if is_explained else Evidence(logged.quote)
 
 
 def missing_quorum(case: Case) -> Evidence | None:
     """The member looks for peers that are down, or have only just started."""
-    found, etcd = case.logged, case.etcd
-    if not (found and found.logged_cause in OF_PEERS and etcd) or etcd.has_majority:
+    logged, etcd = case.logged, case.etcd
+    if not (logged and logged.logged_cause in OF_PEERS and etcd) or etcd.has_majority:
         return None
     return _with_peers_that_are_down(case)
 
@@ -221,8 +222,8 @@ def _with_peers_that_are_down(case: Case) -> Evidence:
 def _trials(case: Case, *reaches: Reach) -> list[PeerTrial]:
     """Return the trials from the member to a settled peer, and those from a serving peer to the member.
 
-    A refusal counts only if the peer answers in its own pod. A member that does not complain about its peers may hang
-    or wait for anything, so only its names and routes count. Its own name may be missing because it is not Ready.
+    A refused connection counts only if the peer answers in its own pod. If the member has not complained about peers,
+    only failed lookups and missing routes count. A failed lookup of its own name does not: it may just not be Ready.
     """
     if case.etcd is None or (case.stage is PodStage.EXITED and not _ends_before_etcd(case)):
         return []
@@ -250,10 +251,10 @@ def _trials(case: Case, *reaches: Reach) -> list[PeerTrial]:
 
 
 def _timeouts(case: Case) -> list[PeerTrial]:
-    """Return the trials without an answer for which neither a hanging etcd nor a starved `etcdctl` can account.
+    """Return the trials that have timed out because of the network, and not because etcd hangs or lacks CPU.
 
-    That holds if the member's own port has answered or refused at once, or if no etcd runs in its pod. At the other
-    end is a member that serves, or a pod that has answered at its address.
+    That is known if the member's own port has answered or refused at once, or if no etcd runs in its pod; and if the
+    other end is a member that serves, or a pod that has answered at its IP address.
     """
     etcd, member = case.etcd, case.member
     has_no_etcd = _ends_before_etcd(case)
@@ -316,15 +317,14 @@ def _peers(case: Case) -> list[MemberEvidence]:
 def _settled(case: Case) -> list[MemberEvidence]:
     settled = [each for each in _peers(case) if _is_settled(each, case)]
     ended = seconds_since_exit(case.member, case.now)
-    if case.stage is PodStage.EXITED and math.isfinite(
-        ended
-    ):  # a peer may have started after the member's last run
+    # A peer may have started after the member's last run.
+    if case.stage is PodStage.EXITED and math.isfinite(ended):
         return [each for each in settled if seconds_running(each, case.now) > ended + STARTUP_SECONDS]
     return settled
 
 
 def _is_of_settled_peer(error: str, case: Case) -> bool:
-    """Whether an error names a settled peer. A survey does not keep the addresses of the pods that are Ready."""
+    """Whether an error names a settled peer. If some addresses are unknown, as in a survey, all must be settled."""
     settled, named = _settled(case), _addresses_in(error)
     if case.etcd is None or any({each.name, each.address} & named for each in settled):
         return True

@@ -68,7 +68,7 @@ def _leads_here(observed: Observation) -> bool:
 
 
 def _copies_that_lead(observed: Observation) -> tuple[str, Remedy] | None:
-    """A copy can win its original's election. The other copies then name the same ID, but follow another pod."""
+    """A copy can win its original's election, so a leader among these pods does not rule out that they are copies."""
     original = next((original for original in observed.originals if original.is_seen), None)
     if original is None:
         return None
@@ -137,7 +137,7 @@ def template_of_other_etcd(observed: Observation) -> tuple[str, Remedy] | None:
 
 
 def _former_addresses(observed: Observation) -> tuple[str, Remedy] | None:
-    """A pod gets a new address whenever it is created, and the member list keeps the former address."""
+    """Return the evidence and the remedy if the member list has an IP address that no pod has any more."""
     present = {urlsplit(observed.advertised_peer_url(each.name)).hostname for each in observed.members}
     present |= {each.address for each in observed.members}
     listed = [url for each in observed.majority.members or [] for url in each.peer_urls]
@@ -159,7 +159,7 @@ def _former_addresses(observed: Observation) -> tuple[str, Remedy] | None:
 
 
 def _logged_urls(member: MemberEvidence) -> list[str]:
-    """The beginning of a log may end within a line."""
+    """The beginning of a log may end within a line, so a line break separates it from the rest."""
     return logged_peer_urls(f"{member.logs.beginning}\n{member.logs.current}{member.logs.recent}")
 
 

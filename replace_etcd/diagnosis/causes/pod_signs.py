@@ -1,4 +1,4 @@
-"""The evidence in Kubernetes' objects and Events, about a pod whose etcd has not started. No I/O."""
+"""The signs in Kubernetes' objects and Events, about a pod whose etcd has not started. No I/O."""
 
 import re
 from collections.abc import Callable, Sequence
@@ -26,7 +26,7 @@ from replace_etcd.kubernetes.shapes.probes import STARTUP
 from replace_etcd.observation.replica import ATTACHED, PULLING
 
 SCHEDULING, DELETION, CREATION = timedelta(minutes=1), timedelta(minutes=5), timedelta(minutes=10)
-"""How long each may take. The creation includes the pull of an image, and a volume's move from a lost node."""
+"""How long each stage may take. The creation includes the pull of an image, and a volume's move from a lost node."""
 OF_MOUNTS = ("FailedMount", "FailedMapVolume", "FailedMountOnFilesystemMismatch", "FileSystemResizeFailed")
 OF_SANDBOX = ("FailedCreatePodSandBox", "FailedPodSandBoxStatus", "NetworkNotReady")
 OF_KUBELET = (
@@ -42,9 +42,9 @@ OBSTACLES = ("FailedAttachVolume", *OF_MOUNTS, *OF_SANDBOX, *OF_KUBELET)
 
 Any controller may warn about a pod, and the kubelet continues after its other warnings."""
 ONLY_A_TIMEOUT = re.compile(r"Unable to attach or mount volumes.*(timed out waiting|deadline exceeded)")
-"""The kubelet repeats this beside the Event that has the volume's error."""
+"""The kubelet repeats this message beside the Event that has the volume's error, so that Event takes precedence."""
 ATTACHED_ELSEWHERE = "Multi-Attach|Waiting for detach"
-"""The words up to Kubernetes 1.34, and those of 1.37. Every other failure of an attachment has the same reason."""
+"""The words up to Kubernetes 1.34, and those of 1.37. The Event's reason is the same for every failed attachment."""
 INSUFFICIENT = re.compile(r"Insufficient ([\w/-]+(?:\.[\w/-]+)*)")
 NO_FREE_VOLUME = "didn't find available persistent volumes"
 APART = "anti-affinity rules|topology spread"
@@ -61,7 +61,7 @@ def always(_: Case) -> Evidence:
 
 
 def saying(sign: Sign, pattern: str) -> Sign:
-    """Return a sign that also needs these words of the tool. The pattern's named groups become names."""
+    """Return a sign that also requires `pattern` in the quoted message. Named groups are added to `Evidence.names`."""
 
     def narrowed(case: Case) -> Evidence | None:
         evidence = sign(case)
@@ -94,7 +94,7 @@ def refused_creation(case: Case) -> Evidence | None:
 
 
 def deletion(case: Case) -> Evidence:
-    """The pod's grace period has not been over for long."""
+    """The pod is being deleted. That counts as normal until `DELETION` after the end of its grace period."""
     ends = _pod(case).deletion_due_at
     return replace(finalizers(case) or Evidence(), until=_after(case, ends, DELETION))
 
@@ -128,13 +128,13 @@ def lost_volume(case: Case) -> Evidence | None:
 
 
 def missing_labels(case: Case) -> Evidence | None:
-    """A selector is meant to exclude nodes, so it is the cause only if it excludes all that can use the volume."""
+    """The node selector excludes every node that can use the volume. Excluding only other nodes is its purpose."""
     is_excluded = case.member.node and case.member.node.lacks_labels
     return scheduler(case) if is_excluded else saying(scheduler, ONLY_THE_SELECTOR)(case)
 
 
 def full_nodes(case: Case) -> Evidence | None:
-    """Each node reports only its first failed filter, so a full node may be of no use to the pod in any case."""
+    """The nodes lack a resource, and the pod has no other obstacle: a node reports only its first failed filter."""
     evidence = scheduler(case)
     if not (evidence and evidence.names["resource"]) or OF_OTHER_FILTERS.search(evidence.said):
         return None
@@ -248,7 +248,7 @@ def creation(case: Case) -> Evidence | None:
 
 
 def last_warning(case: Case) -> Evidence:
-    """A warning that is not known to stop a pod is only a clue."""
+    """Quote the pod's last warning. It is not known to stop a pod, so it is only a clue."""
     events = events_about(case.member, case.container.name or case.member.container)
     warnings = [event for event in events if event.type != "Normal"]
     return Evidence(facts=[f"its last warning is {quoted(_words_of(event))}" for event in warnings[-1:]])
@@ -272,7 +272,7 @@ def init_failure(case: Case) -> Evidence | None:
 
 
 def unstarted_sidecar(case: Case) -> Evidence | None:
-    """A native sidecar never ends. It holds etcd's container back until its startup probe passes."""
+    """A native sidecar keeps failing its startup probe, and so keeps etcd's container from starting."""
     name = case.container.name
     if not (case.container.is_running and any(each.name == name for each in case.member.sidecars)):
         return None
@@ -290,7 +290,7 @@ def init_progress(case: Case) -> Evidence | None:
 
 
 def _last_obstacle(case: Case) -> Event | None:
-    """An Event outlives its obstacle. The kubelet pulls an image only when the volumes and the sandbox are ready."""
+    """Return the last obstacle that still holds. A pull shows that the volumes and the sandbox are ready by now."""
     events: list[Event] = []
     own = events_about(case.member, case.container.name or case.member.container)
     for event in case.member.events:

@@ -1,4 +1,4 @@
-"""The evidence in the log and the exit status of an etcd container that has started. No I/O."""
+"""The signs in the log and the exit status of an etcd container that has started. No I/O."""
 
 import math
 import re
@@ -83,7 +83,7 @@ def logs(logged_cause: LoggedCause) -> Sign:
 
 
 def denied_access(*, by_owner: bool) -> Sign:
-    """Return the sign that etcd may not access a file. On some volumes, only a change of the owner helps."""
+    """Return the sign that etcd may not access a file; `by_owner` for volumes that ignore fsGroup and need a chown."""
 
     def sign(case: Case) -> Evidence | None:
         if (evidence := logs(LoggedCause.PERMISSION)(case)) is None:
@@ -93,8 +93,8 @@ def denied_access(*, by_owner: bool) -> Sign:
         file = mounted_file(path[1], member) if path else None
         source = file.source if file else {}
         kind = next((kind for kind in _WITHOUT_FS_GROUP if kind in source), "")
-        of_pod = (member.pod or Pod()).security_context
-        user = of_pod.with_fields(member.own_container.security_context.json).user
+        pod_context = (member.pod or Pod()).security_context
+        user = pod_context.with_fields(member.own_container.security_context.json).user
         names = {
             "user": "the image's user" if user is None else f"user {user}",
             "kind": kind,
@@ -111,16 +111,16 @@ def port_of_node(case: Case) -> Evidence | None:
 
 
 def port_of_template(case: Case) -> Evidence | None:
-    """The pod's spec gives the port out twice, so a new pod would have the same conflict."""
+    """The pod's spec uses the port twice, so a new pod would have the same conflict."""
     evidence, pod = _port_in_use(case), case.member.pod or Pod()
-    if not (evidence and (found := _PORT.search(evidence.said))) or pod.uses_host_network:
+    if not (evidence and (port_match := _PORT.search(evidence.said))) or pod.uses_host_network:
         return None
-    users = [flag for flag, urls in _listeners(case).items() if re.search(rf":{found[1]}\b", urls)]
+    users = [flag for flag, urls in _listeners(case).items() if re.search(rf":{port_match[1]}\b", urls)]
     others = [
         f"container {each.name}"
         for each in pod.lasting_containers
         if each.name != case.member.container
-        and int(found[1]) in (port.container_port for port in each.ports)
+        and int(port_match[1]) in (port.container_port for port in each.ports)
     ]
     is_twice = (len(users) > 1 or others) and not _has_served_with_template(case)
     return (
@@ -164,17 +164,17 @@ def locked_file(*, is_log: bool) -> Sign:
 
 
 def read_only_volume(*, by_mount: bool) -> Sign:
-    """Return the sign that etcd cannot write. The pod's spec shows whether a mount asks for that."""
+    """Return the sign that etcd cannot write: `by_mount` because of the pod's spec, or else because of the volume."""
 
     def sign(case: Case) -> Evidence | None:
         member, evidence = case.member, logs(LoggedCause.READ_ONLY_VOLUME)(case)
         pod, container = member.pod or Pod(), member.own_container
         mounts = [(mount, pod.volume(mount.name)) for mount in container.mounts]
-        of_claims = [
+        read_only = [
             mount.is_read_only or volume.is_read_only_claim for mount, volume in mounts if volume.claim_name
         ]
         is_off_claims = evidence and Mark.ON_ANY_VOLUME in evidence.marks
-        return evidence if by_mount == bool(any(of_claims) or is_off_claims or not of_claims) else None
+        return evidence if by_mount == bool(any(read_only) or is_off_claims or not read_only) else None
 
     return sign
 
@@ -209,7 +209,7 @@ def _failed_probe_of(case: Case) -> Probe:
 
 
 def _handshake_of_probe(case: Case, error: re.Pattern[str]) -> Evidence | None:
-    """A probe that times out does not say why, but etcd logs whom it has turned away."""
+    """A probe that times out does not say why, so the TLS error is also looked for in etcd's log."""
     if (killed := killed_by_probe(case)) is None:
         return None
     member = case.member
@@ -219,9 +219,9 @@ def _handshake_of_probe(case: Case, error: re.Pattern[str]) -> Evidence | None:
 
 
 def slow_start(case: Case) -> Evidence | None:
-    """The probe has ended a run in which etcd was making progress: it was loading, or has served too late.
+    """The probe has killed an etcd that was making progress: it was still loading, or has begun to serve too late.
 
-    A script may wait for something that never comes. So may a member that finds no leader beside a majority.
+    More time would not help a start script that waits, or a member that finds no leader although a majority serves.
     """
     killed = killed_by_probe(case)
     if killed is None or not is_etcd_log(case.log):
@@ -254,7 +254,7 @@ def killed_before_etcd(case: Case) -> Evidence | None:
 
 
 def slow_disk(case: Case) -> Evidence | None:
-    """The disk takes seconds for a sync. A member that is killed before it serves needs more time in any case."""
+    """The disk takes seconds for a sync. A member that was killed before it served is left to `slow_start`."""
     is_by_probe = failed_probe(case.member) and not case.error and case.ended.reason != "OOMKilled"
     if case.stage is PodStage.EXITED and not (is_by_probe and SERVING in case.log):
         return None
@@ -279,7 +279,7 @@ def slow_answers(case: Case) -> Evidence | None:
 
 
 def defragmentation(case: Case) -> Evidence | None:
-    """The log shows the beginning of a defragmentation, or cannot show it."""
+    """The log shows an unfinished defragmentation. If etcd's log is not available, a defragmentation is assumed."""
     began = unfinished_defragmentation(case.log) if is_etcd_log(case.log) else case.now
     return Evidence(until=began + DEFRAGMENTATION) if began else None
 
@@ -328,7 +328,7 @@ def _misses_peers(case: Case) -> bool:
 
 
 def _end_counts(case: Case) -> bool:
-    """Whether the last end explains the present: no run has served since, and the container would be killed again."""
+    """Whether the last termination still counts: the container is down, or has restarted lately and not served."""
     logs = case.member.logs
     if case.stage is PodStage.EXITED:
         return True
@@ -344,14 +344,14 @@ def unread_log(case: Case) -> Evidence | None:
 
 
 def signal(case: Case) -> Evidence | None:
-    """An exit by a signal is no evidence about the data."""
+    """A signal has ended the container, and etcd has logged no error. That says nothing about the data."""
     ended = case.ended
     is_killed = ended.exit_code in SIGNALS or ended.reason == "Unknown"
     return Evidence(facts=[describe_exit(ended)]) if is_killed and not case.error else None
 
 
 def single_signal(case: Case) -> Evidence | None:
-    """The log of the next run will show more, unless each run ends like this."""
+    """A signal has ended the container, but not repeatedly. So wait for the next run, whose log will show more."""
     evidence, began = signal(case), case.ended.started_at
     if evidence is None:
         return None
@@ -397,7 +397,7 @@ def script_error(words: str) -> Sign:
 
 
 def script(case: Case) -> Evidence | None:
-    """Only a start script has logged anything. etcd would long have bound its port, even with a quiet log."""
+    """The start script has not started etcd: only the script has logged, or nothing has and the port stays closed."""
     if case.has_only_script_log:
         lines = last_lines(case.log)
         return Evidence(lines[-1], log=lines)
@@ -429,12 +429,12 @@ def young_script(case: Case) -> Evidence | None:
 
 
 def script_without_quorum(case: Case) -> Evidence | None:
-    """A start script may wait for a quorum because its volume is empty. Only a recovery can look at that volume."""
+    """The script has not started etcd, and there is no quorum. Its volume may be empty, which only a recovery sees."""
     return script(case) if case.etcd and not case.etcd.has_majority else None
 
 
 def unfinished_opening(case: Case) -> Evidence | None:
-    """etcd reads its whole database before it starts the server. The other members' statuses show its size."""
+    """etcd is still reading a large database. The time allowed follows from the size that other members report."""
     if case.etcd is None or not OPENS_DATA.search(case.log) or STARTS_SERVER.search(case.log) or case.error:
         return None
     size = case.etcd.health.database_size
@@ -463,7 +463,7 @@ def unfinished_start(case: Case) -> Evidence | None:
 
 
 def unreached_server(case: Case) -> Evidence | None:
-    """The member may be serving. It then warns of a failed peer just as a member without a quorum does."""
+    """The member could not be asked, but may be serving. Its warnings about a failed peer prove nothing then."""
     state, log = state_in(case), case.member.logs.current
     has_served = case.member.is_ready or SERVING in case.member.logs.beginning + log
     is_unknown = isinstance(state, Unknown) and has_served and not is_campaigning(log)
@@ -471,7 +471,7 @@ def unreached_server(case: Case) -> Evidence | None:
 
 
 def failed_exec(case: Case) -> Evidence | None:
-    """The member is unknown. A timeout beside members that answer is left to the entries about a hang."""
+    """The member's state is unknown. If it has timed out while others answer, the entries about a hang apply."""
     state = state_in(case)
     if not (case.etcd and isinstance(state, Unknown)) or (state.gap is Gap.TIMED_OUT and case.etcd.statuses):
         return None
@@ -480,4 +480,5 @@ def failed_exec(case: Case) -> Evidence | None:
 
 def _after_start(case: Case, seconds: float) -> datetime:
     age = case.seconds_running
+    # Without a start time the deadline lies in the past, so the wait does not count.
     return case.now + timedelta(seconds=seconds - age if math.isfinite(age) else -1)

@@ -68,7 +68,7 @@ def scale_up_of(incident: ObservedIncident) -> ScaleUp | None:
 
 
 def diagnosis_after(scale_up: ScaleUp, incident: ObservedIncident, found: EtcdDiagnosis) -> EtcdDiagnosis:
-    """Return the state of the members after the scale-up. What else has failed is cured first, as `found` says."""
+    """Return the diagnosis `found`, revised for the scale-up. Any other failure in `found` has to be cured first."""
     if scale_up.second:
         return _of_second_cluster(incident, scale_up, found)
     return _of_missing_members(incident, scale_up, found)
@@ -86,7 +86,7 @@ def remedy_to_add(incident: ObservedIncident) -> Remedy:
 
 
 def remedy_to_keep_original(observed: Observation, scale_up: ScaleUp) -> Remedy:
-    """Return the remedy if clients have written to the second cluster. Only that for the original data is pasted."""
+    """Return the remedy if clients have written to the second cluster. Its command keeps the original data."""
     etcd = {"user_cluster": observed.namespace, "stateful_set": observed.name}
     original, second = min(scale_up.original), min(scale_up.second)
     instead = "only if you need the second cluster's data instead of the original data, run "
@@ -102,17 +102,17 @@ def remedy_to_keep_original(observed: Observation, scale_up: ScaleUp) -> Remedy:
 
 
 def _of_missing_members(incident: ObservedIncident, scale_up: ScaleUp, found: EtcdDiagnosis) -> EtcdDiagnosis:
-    observed, of_members = incident.observed, incident.findings
+    observed, known = incident.observed, incident.findings
     obstacles = {
         pod: each for pod in scale_up.added if (each := _obstacle_of(incident, observed.member(pod)))
     }
     findings = {pod: obstacles.get(pod, NEVER_ADDED) for pod in scale_up.added}
     others = [each for each in found.failed if each.pod not in findings]
     new = [MemberDiagnosis(pod=pod, cause=each.cause, finding=each.text) for pod, each in findings.items()]
-    of_others = {each.pod: of_members.get(each.pod) or Finding(each.cause, each.finding) for each in others}
+    unrelated = {each.pod: known.get(each.pod) or Finding(each.cause, each.finding) for each in others}
     state = f"etcd has its quorum and its data in {enumerated(scale_up.original)}."
     has_own_cause = found.cluster_cause not in (None, ClusterCause.MEMBERS_LEFT)
-    account = {} if has_own_cause else account_of(of_others | obstacles, state=[state])
+    account = {} if has_own_cause else account_of(unrelated | obstacles, state=[state])
     found = found.model_copy(update={"failed": [*others, *new], **account})
     if others or has_own_cause:
         return found
@@ -134,7 +134,7 @@ def _of_missing_members(incident: ObservedIncident, scale_up: ScaleUp, found: Et
 
 
 def _of_second_cluster(incident: ObservedIncident, scale_up: ScaleUp, found: EtcdDiagnosis) -> EtcdDiagnosis:
-    """The members' findings stay relative to the majority, as a replacement needs them if a person chooses its data."""
+    """The findings stay relative to the majority (the new cluster), in case a person chooses its data for `start`."""
     observed = incident.observed
     compared = observed.member(min(scale_up.original)).compared
     sides = f" Compare {compared.own} with {compared.majority}." if compared and compared.own else ""
@@ -152,7 +152,7 @@ def _of_second_cluster(incident: ObservedIncident, scale_up: ScaleUp, found: Etc
 
 
 def _obstacle_of(incident: ObservedIncident, member: MemberEvidence) -> Finding | None:
-    """Adding the member does not help a pod that Kubernetes cannot start, and an image may be about to add it."""
+    """Return why adding the member would not help: its pod cannot start, or its image is about to add the member."""
     if member.pod is None and not member.events:  # OrderedReady holds it back
         return None
     observed, finding = incident.observed, incident.alone(member)
@@ -168,7 +168,7 @@ def _adds_itself(observed: Observation) -> bool:
 
 
 def _with_second_cluster(observed: Observation, listed: list[Member]) -> ScaleUp | None:
-    """The majority is new if the first pods have never served in it, and lead a cluster that has data."""
+    """The majority is a new cluster if the first pods have never served in it, and lead a cluster that has data."""
     second = observed.following
     original = largest_group_with_leader(
         {pod: each for pod, each in observed.statuses.items() if pod not in second}
@@ -212,7 +212,7 @@ def _has_been_a_member(member: MemberEvidence, incident: ObservedIncident) -> bo
 
 
 def _are_the_founders(observed: Observation, listed: list[Member]) -> bool:
-    """Whether no other pods than those of the listed members have founded the cluster, even if some were replaced."""
+    """Whether the cluster ID is the hash of exactly the listed members, by their present or by their first IDs."""
     cluster = _cluster_of(observed.following)
     token = observed.option_of(min(observed.following), "initial-cluster-token") or DEFAULT_TOKEN
     as_founders = [first_member_id(each.peer_urls, token) for each in listed]

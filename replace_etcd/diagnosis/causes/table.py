@@ -1,8 +1,8 @@
-"""The causes for which an etcd or one of its members fails: the evidence, what each explains, and the cure. No I/O.
+"""Lists the causes for which an etcd or one of its members fails, with the sign and the cure of each. No I/O.
 
-The first entry whose evidence holds is the finding. No cause is a default: each stage of a pod's life ends with a
-symptom, which says only what was seen. `EtcdEntry` and `Entry` describe the columns, and `Cause` what each kind does to
-the data. A `Revision` is tried in a second pass, and replaces a member's first finding.
+The first entry whose sign finds evidence gives the finding. No cause is a default: the entries of each stage end with a
+`Symptom`, which says only what was seen. `EtcdEntry` and `Entry` describe the columns, and `Cause` what each kind does
+to the data. A `Revision` is tried in a second pass, and replaces a member's first finding.
 
 The order does not rank the messages of a log: `etcd_log.read_log` picks one, and only that one satisfies `logs(...)`.
 There a fault of the environment, such as a full volume, wins over damaged data.

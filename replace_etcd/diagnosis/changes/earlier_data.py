@@ -1,4 +1,4 @@
-"""The earlier directories and volumes of members that have found no data, as the objects show them. No I/O."""
+"""Finds where members without data had their data before: in another directory, or on another volume. No I/O."""
 
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -42,7 +42,7 @@ class DataPaths:
 
 @dataclass(frozen=True)
 class Moved:
-    """A template that has the data at another place than the pod that has found none."""
+    """An earlier template that has the data in another place than the pod which has found no data."""
 
     evidence: str
     template: PodTemplate
@@ -65,7 +65,7 @@ def _place_of(observed: Observation, pod: Pod) -> DataPaths | None:
 
 
 def _moves(observed: Observation) -> Iterator[Moved]:
-    """Yield the newest template first. Somebody may have rolled back already, which restarts no failed pod."""
+    """Yield the revisions with another data path than the pod, the newest first. That includes the present revision."""
     member = next((member for member in observed.members if member.own_container), None)
     if not (member and member.pod and observed.revisions and (own := _place_of(observed, member.pod))):
         return
@@ -108,7 +108,7 @@ def _about_released(volume: PersistentVolume) -> str:
 
 
 def _renewed_claims(observed: Observation) -> list[str]:
-    """Without the PersistentVolumes, only its age shows that a claim has had a predecessor."""
+    """If the PersistentVolumes may not be listed, a claim that is younger than its StatefulSet suggests an old one."""
     if all(fact.what != RELEASED_VOLUMES for fact in observed.unread):
         return []
     return [
@@ -130,6 +130,6 @@ TO_EARLIER_VOLUMES = (
 
 
 def question_about(to_data: str, to_empty_cluster: str) -> Remedy:
-    """Return both answers. No run forms an empty cluster beside a trace of data."""
+    """Return the question whether earlier data is needed, with both answers. Only a person may choose an empty etcd."""
     question = Remedy.of("decide whether you need earlier data").otherwise(f"if you do, {to_data}")
     return question.otherwise(f"only for an empty cluster, {to_empty_cluster}. Do that {BY_HAND}")

@@ -3,8 +3,8 @@
 A revision does not show a pod's limit: a resize in place and an autoscaler change the pod, and a LimitRange gives a
 default to new pods only. A lower limit is accepted if a member runs with that limit, or if the limit is ample.
 
-A limit that the namespace does not admit would keep the StatefulSet from creating any pod. So a patch needs a dry run,
-or a member that has its limit.
+A limit that the namespace does not admit would keep the StatefulSet from creating any pod. So a patch is advised only
+after a dry run, or if a member already runs with the new limit.
 """
 
 import math
@@ -37,7 +37,7 @@ AMPLE_FOR_EACH_BYTE = 8
 """A limit is ample with this multiple of the database's size, on top of `LEAST_MEMORY`. The index of small keys takes
 several times the memory that those keys take on the disk."""
 TOLERABLE_MEMORY = 256 * MEBIBYTE
-"""The same as `LEAST_MEMORY` for a limit that gets a warning, if nobody has ever chosen a limit for the members."""
+"""Replaces `LEAST_MEMORY` if the members have no limit at all. A limit between the two only gets a warning."""
 MAY_BE_REFUSED = "if a LimitRange or a quota refuses the new limit, the StatefulSet can create no pod"
 BY_AUTOSCALER = "vpaUpdates"
 """The annotation of a pod whose resources a VerticalPodAutoscaler has set at the pod's admission."""
@@ -55,7 +55,7 @@ class Shortfall:
 
     @property
     def evidence(self) -> str:
-        """Both limits."""
+        """The new pod's limit and the members' lowest limit, in words."""
         lowest = min(map(limit_of, self.members))
         names = [member.name for member in self.members if limit_of(member) == lowest]
         theirs = "no limit" if math.isinf(lowest) else as_quantity(lowest)
@@ -82,7 +82,7 @@ class Shortfall:
 
     @property
     def action(self) -> str:
-        """The cure."""
+        """The cure, in words."""
         return f"raise the memory limit in the pod template to {as_quantity(no_less_than(self.members))}"
 
     def edits(self, stateful_set: StatefulSet) -> list[Edit]:
@@ -131,7 +131,7 @@ def raising(stateful_set: StatefulSet, name: str, pod: PodTemplate, limit: float
     """Return the edits after which a successor of `pod` may use this much memory. No limit is lowered.
 
     The request stays that of `pod`, which keeps the successor schedulable. Beside a healer, no request is added to the
-    template's limit: a sync would keep the request, and outdate every pod.
+    template's limit: a sync would keep that request, and every pod would be outdated.
     """
     template, higher = stateful_set.template, as_quantity(limit)
     own, stated = pod.find_container(name), template.container_spec(name)
@@ -205,8 +205,8 @@ def as_quantity(size: float) -> str:
 def _members_to_compare(observed: Observation) -> list[MemberEvidence]:
     """Return the members whose limits show what etcd needs.
 
-    A member shows nothing if it has little of the data, or was killed for memory. If no member answers, a limit counts
-    that somebody has raised in the pod.
+    The limit of a member that has under half of the data, or was OOM-killed, proves nothing. If no member answers, the
+    members whose pods somebody has resized are used.
     """
     known = [member for member in observed.members if member.own_container]
     largest = max(map(_bytes_in_use, known), default=0)
@@ -222,7 +222,7 @@ def _members_to_compare(observed: Observation) -> list[MemberEvidence]:
 
 
 def _is_ample(limit: float, members: Sequence[MemberEvidence]) -> bool:
-    """Without the database's size, or after a kill, a limit is only ample beside members that have none."""
+    """If the database's size is unknown, or a member was killed, a limit is ample only if the members have none."""
     is_known = all(member.status and not _was_killed(member) for member in members)
     return limit >= _ample_limit(members) and (
         is_known or all(math.isinf(limit_of(each)) for each in members)
@@ -230,7 +230,7 @@ def _is_ample(limit: float, members: Sequence[MemberEvidence]) -> bool:
 
 
 def _ample_limit(members: Sequence[MemberEvidence], growth: int = 1, least: int = LEAST_MEMORY) -> float:
-    """A request counts, because an autoscaler derives the request from the memory in use."""
+    """The result is no less than the memory requests, because an autoscaler derives those from the memory in use."""
     size = max((member.status.db_size for member in members if member.status), default=0)
     requests = [quantity(member.own_container.resources.requests.get("memory", 0)) for member in members]
     return max(least + AMPLE_FOR_EACH_BYTE * growth * size, *map(int, requests))

@@ -1,4 +1,4 @@
-"""For each cause that lies in the pod template, the least change of the template that cures it. No I/O.
+"""For each cause that lies in the pod template, finds the smallest change of the template that cures it. No I/O.
 
 If the serving members run a revision that lacks the cause, the change is the return to that whole revision. A change of
 one field would make a third template, with which nobody has run, and for which the serving members would restart.
@@ -93,7 +93,7 @@ class Templates:
 
     @property
     def proven(self) -> list[ControllerRevision]:
-        """The revisions that members serve with, the newest first; if none serves, that of the last whole rollout."""
+        """The revisions with which members serve, the newest first; if none serves, the last that was rolled out."""
         names = {peer.pod.revision for peer in self.serving if peer.pod}
         return [
             each for each in self.revisions if each.name in (names or {self.stateful_set.current_revision})
@@ -122,12 +122,12 @@ def rollback(_: Finding, member: MemberEvidence, templates: Templates) -> Change
 
 
 def rollback_of_start(_: Finding, member: MemberEvidence, templates: Templates) -> Change | None:
-    """The same for a failure of the pod's own containers, which any newer template may have cured."""
+    """Return to a template that has worked. If the template is newer than the pod, try a new pod first."""
     return _if_already_made(member, templates) or _earlier_template(member, templates)
 
 
 def rollback_of_spec(_: Finding, member: MemberEvidence, templates: Templates) -> Change | None:
-    """The same for a cause that no label or annotation can have."""
+    """Return to a template that has worked, unless that template differs only in labels and annotations."""
     change = _earlier_template(member, templates)
     return (
         change
@@ -137,7 +137,7 @@ def rollback_of_spec(_: Finding, member: MemberEvidence, templates: Templates) -
 
 
 def rollback_of_options(_: Finding, member: MemberEvidence, templates: Templates) -> Change | None:
-    """The same for options with which etcd cannot have run."""
+    """Like `rollback_of_start`, but if no member serves, also return to the last revision with other options."""
     return _if_already_made(member, templates) or _earlier_template(member, templates, has_never_run=True)
 
 
@@ -178,10 +178,12 @@ def with_variable(template: PodTemplate, container: str, name: str, value: str) 
 
 
 def time_to_start(_: Finding, member: MemberEvidence, templates: Templates) -> Change:
-    """A startup probe holds the liveness probe off.
+    """Return the change that gives a member the time to start, if a probe kills it first. The first case applies:
 
-    It also delays Ready, for which it must not begin to need a quorum. A probe that is new since the template that has
-    worked is rolled back instead, unless no member serves and the probe is known to pass after the start.
+    1. The template has other probes than the pod: create the pod again.
+    2. The probe or the resources have changed since a template that has worked: roll back.
+    3. A startup probe exists, or a new one would make Ready wait for a quorum: delay the liveness probe.
+    4. Otherwise use the probe as a startup probe with more time, which holds off the liveness probe.
     """
     name, own, probe = member.container, templates.stated_container(member), failed_probe(member)
     wanted = templates.template.container_spec(name)
@@ -207,17 +209,17 @@ def time_to_start(_: Finding, member: MemberEvidence, templates: Templates) -> C
 
 
 def more_memory(_: Finding | None, member: MemberEvidence, templates: Templates) -> Change | None:
-    """Without a limit it is the node that has run out of memory. The member gets no less than those that serve."""
+    """Return a higher memory limit, no less than the serving members have. None without a limit: the node is full."""
     if math.isinf(limit := limit_of(member)):
         return None
-    name, of_others = member.container, no_less_than(templates.serving)
+    name, others_limit = member.container, no_less_than(templates.serving)
     stated = usable_memory(templates.template, name)
-    if _if_already_made(member, templates) and stated > limit and stated >= of_others:
+    if _if_already_made(member, templates) and stated > limit and stated >= others_limit:
         return ALREADY_MADE
-    if limit < of_others and (proven := _return_if_changed(member, templates, "memory")):
+    if limit < others_limit and (proven := _return_if_changed(member, templates, "memory")):
         return proven
     earlier = [usable_memory(revision.template, name) for revision in templates.revisions]
-    higher = max(2 * limit, LEAST_MEMORY, of_others, *filter(math.isfinite, (stated, *earlier)))
+    higher = max(2 * limit, LEAST_MEMORY, others_limit, *filter(math.isfinite, (stated, *earlier)))
     edits = raising(templates.stateful_set, name, member.pod or Pod(), higher)
     action = f"raise the memory limit from {as_quantity(limit)} to {as_quantity(higher)}"
     return Change(
@@ -226,7 +228,7 @@ def more_memory(_: Finding | None, member: MemberEvidence, templates: Templates)
 
 
 def release_for_data(_: Finding, member: MemberEvidence, templates: Templates) -> Change:
-    """etcd does not open the data of a later minor release, so a rollback of the image stops every member."""
+    """Return to an image that can open the data. etcd does not open data that a later minor release has written."""
     own = templates.stated_container(member).image
     if (
         _if_already_made(member, templates)
@@ -251,13 +253,13 @@ def release_for_data(_: Finding, member: MemberEvidence, templates: Templates) -
 
 
 def release_for_v2_data(finding: Finding, member: MemberEvidence, templates: Templates) -> Change:
-    """etcd 3.5 rejects v2 content, too, if `--v2-deprecation` says so. The image then need not have changed."""
+    """Try a rollback before another image: with `--v2-deprecation`, etcd 3.5 rejects v2 content, too."""
     change = rollback_of_start(finding, member, templates) or release_for_data(finding, member, templates)
     return replace(change, why=V2_DATA_STAYS)
 
 
 def toleration(_: Finding, member: MemberEvidence, templates: Templates) -> Change | None:
-    """A toleration affects only etcd, unlike the removal of the taint. Kubernetes' own taints report a node's state."""
+    """Tolerate the node's taints, which affects only etcd. None for Kubernetes' own taints: they report a fault."""
     taints = member.node.taints if member.node else ()
     pairs = [taint.rsplit(":", 1) for taint in taints if not taint.endswith(":PreferNoSchedule")]
     present = templates.template.tolerations
@@ -292,18 +294,18 @@ def _earlier_template(
     by_name: dict[str | None, ControllerRevision] = {
         revision.name: revision for revision in templates.revisions
     }
-    found = None if own in worked else next(iter(templates.proven), None)
-    if found and own in by_name and _differ_only_in_option(found, by_name[own]):
-        found = None
+    earlier = None if own in worked else next(iter(templates.proven), None)
+    if earlier and own in by_name and _differ_only_in_option(earlier, by_name[own]):
+        earlier = None
     is_of_template = has_never_run and not any(map(has_config_file, pod.containers))
-    if found is None and is_of_template and not templates.serving and own in by_name:
-        # Without a readiness probe, a rollout also completes with pods that crash.
-        found = next(
+    if earlier is None and is_of_template and not templates.serving and own in by_name:
+        # A completed rollout proves nothing: without a readiness probe, it also completes with pods that crash.
+        earlier = next(
             (each for each in templates.revisions if _start_of(each) != _start_of(by_name[own])), None
         )
-    if found is None:
+    if earlier is None:
         return None
-    change = _return_to(found, templates)
+    change = _return_to(earlier, templates)
     return None if change.edits and all(map(_only_restarts, change.edits)) else change
 
 
@@ -322,7 +324,6 @@ def _return_if_changed(member: MemberEvidence, templates: Templates, *fields: st
 
 
 def _names_in(edit: Edit) -> list[str]:
-    """Return the edit's path, and the names of the fields in its values."""
 
     def within(value: Any) -> list[str]:
         fields = value.items() if isinstance(value, dict) else ()
@@ -359,10 +360,10 @@ def _moved_images(finding: Finding, member: MemberEvidence, templates: Templates
 
 
 def _group_for_files(member: MemberEvidence, templates: Templates) -> Change | None:
-    of_pod = templates.template.security_context
-    context = of_pod.with_fields(templates.template.container_spec(member.container).security_context.json)
+    shared = templates.template.security_context
+    context = shared.with_fields(templates.template.container_spec(member.container).security_context.json)
     group = context.group or context.user
-    if of_pod.fs_group is not None or not group:
+    if shared.fs_group is not None or not group:
         return None
     return Change(
         f"set fsGroup to {group}, so that the kubelet gives etcd access to the files on its volume",
@@ -395,7 +396,7 @@ def _start_of(revision: ControllerRevision) -> list[Object]:
 
 
 def _differ_only_in_option(one: ControllerRevision, other: ControllerRevision) -> bool:
-    """Whether the change between two revisions is that of `safe_start`, which makes no pod fail."""
+    """Whether two revisions differ only in ETCD_DISASTER_RECOVERY, which makes no pod fail."""
     templates = [one.template, other.template]
     bare = [template.with_containers(map(without_option, template.containers)) for template in templates]
     return templates[0].spec != templates[1].spec and bare[0].spec == bare[1].spec

@@ -1,8 +1,8 @@
 """Says what to pause, to commit and to resume if a tool owns the StatefulSet, and would undo a repair. No I/O.
 
-No edit is safe beside a healer. A sync restores `RollingUpdate`, and either keeps an added field, which outdates the
-pods that have not restarted, or takes the edit back, which outdates those that have. Kubernetes then deletes an
-outdated pod, even while another member is down.
+No edit is safe while a healer is active. A sync restores `RollingUpdate`. It also either keeps an added field, so that
+the pods which have not restarted are outdated, or reverts the edit, so that those which have restarted are outdated.
+Kubernetes then deletes an outdated pod, even while another member is down.
 """
 
 import json
@@ -34,7 +34,7 @@ TO_RESUME_ARGO = (
 
 
 def must_be_paused(healers: Sequence[Healer], *, is_stated: bool) -> None:
-    """Raise `NotPaused` unless each pause is seen. A person's word counts only for a healer that cannot be read."""
+    """Raise `NotPaused` unless each healer is paused. A person's word (`is_stated`) counts for an unread one."""
     if any(healer.is_active or not (healer.application or is_stated) for healer in healers):
         raise NotPaused(DANGER, findings=state_in_words(healers), remedies=[remedy_to_pause_healers(healers)])
 
@@ -71,7 +71,7 @@ def refuse_active(healers: Sequence[Healer], consequence: str) -> list[Check]:
 
 
 def check_upgrades(stateful_set: StatefulSet) -> list[Check]:
-    """Return the plan's warning of what people start, which no pause prevents."""
+    """Return the plan's warning against an upgrade or a sync by a person, which no pause prevents."""
     if not (source := _source_of(stateful_set)):
         return []
     evidence = "an upgrade or a sync while a member is down can restart another member"
@@ -82,7 +82,7 @@ def check_upgrades(stateful_set: StatefulSet) -> list[Check]:
 
 
 def remedy_to_pause_healers(healers: Sequence[Healer]) -> Remedy:
-    """The commands include a paused child, because its parent may end that pause at any moment."""
+    """Return how to pause the healers. A paused child is included, because its parent may end that pause any time."""
     remedy = how_to_pause(healers).with_commands(*map(argo_cd.pause, _with_policy(healers)))
     for application in (healer.application for healer in healers):
         if application and application.is_syncing:
@@ -109,14 +109,14 @@ def remedy_to_pause(stateful_set: StatefulSet) -> Remedy:
 
 
 def how_to_pause(healers: Sequence[Healer]) -> Remedy:
-    """Return the action that names each healer, after the way to pause each, as far as that is known."""
+    """Return the action "pause A and B", with the way to pause each healer as its reasons, as far as that is known."""
     names = enumerated(healer.name for healer in healers) if healers else "whatever applies the StatefulSet"
     ways = [f"to pause {healer.name}, {healer.pause}" for healer in healers if healer.pause]
     return Remedy.of(f"pause {names}{', in this order' if healers[1:] else ''}").because(*ways)
 
 
 def remedies_to_resume(healers: Sequence[Healer]) -> list[Remedy]:
-    """Return the last steps after a run. A parent resumes its child, so nothing resumes until the child is in sync."""
+    """Return how to resume the healers after a run. A parent resumes its child, so the child must be in sync first."""
     wait = Remedy.of("wait until every member serves, and the source has each change that stays")
     applications = [healer.application for healer in healers if healer.application]
     known, steps = _with_policy(healers), []
@@ -143,14 +143,14 @@ def remedies_to_resume(healers: Sequence[Healer]) -> list[Remedy]:
 def what_makes_it_last(
     stateful_set: StatefulSet, container: Container, edits: Sequence[Edit], change: str
 ) -> str:
-    """Return a clause that follows "will"; empty if nothing owns the StatefulSet."""
+    """Return a clause such as "keep the change only if, after the run, SOURCE gets ..."; empty without a source."""
     if not (edits and (source := _source_of(stateful_set))):
         return ""
     return f"keep {change} only if, after the run, {source} gets {_change(stateful_set, container, edits)}"
 
 
 def what_to_commit(stateful_set: StatefulSet, container: Container, edits: Sequence[Edit]) -> list[str]:
-    """Return the sentences about edits that stay. An apply merges fields, but replaces a command as a whole."""
+    """Return the sentences that say which edits the StatefulSet's source needs; none if it has no known source."""
     if not (edits and (source := _source_of(stateful_set))):
         return []
     sentences = [f"give {source} {_change(stateful_set, container, edits)}"]

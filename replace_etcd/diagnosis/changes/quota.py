@@ -137,7 +137,6 @@ def quota_change(observed: Observation, quota: int) -> Change:
 
 
 def _rewritten(observed: Observation, pattern: re.Pattern[str], replacement: str) -> list[Edit]:
-    """Return the edits of each list of arguments and each ConfigMap that has the pattern."""
 
     def rewritten(text: str) -> str:
         return pattern.sub(replacement, text) if pattern.search(without_comments(text)) else text
@@ -164,7 +163,7 @@ def _value_after_flag(observed: Observation, quota: int) -> list[Edit]:
 
 
 def variable_of_quota(container: Container) -> str:
-    """A flag may take its value from a variable of any name. etcd does not start with both the flag and its own."""
+    """Return the variable that sets the quota: the variable to which the flag refers, or else etcd's own variable."""
     words = " ".join(container.command_line)
     found = re.search(rf"{OPTION}[= ][\"']?\$[({{]?(\w+)", words)
     return found[1] if found else VARIABLE

@@ -1,4 +1,4 @@
-"""Finds out whether a pod that starts could delete its data (`shapes/disaster_recovery.py`). No I/O."""
+"""Finds out whether a pod that starts could delete its data because of the *option* ETCD_DISASTER_RECOVERY. No I/O."""
 
 from replace_etcd.diagnosis.changes.of_template import with_variable
 from replace_etcd.diagnosis.changes.owners import how_to_pause
@@ -40,7 +40,7 @@ def has_option(observed: Observation) -> bool:
 
 
 def has_healthy_peers(observed: Observation) -> bool:
-    """Whether the pod of a failed member would pass the check of the scripts, which count replicas and not members."""
+    """Whether a starting pod would pass its script's check, which needs a quorum of the replicas and no alarm."""
     serving = len(observed.following) + sum(each.is_only_ready for each in observed.members)
     has_alarm = observed.majority.alarms or any(map(alarms_in, observed.following.values()))
     return serving >= quorum(len(observed.members)) and not has_alarm
@@ -88,7 +88,7 @@ def _as_started(member: MemberEvidence, observed: Observation) -> Container:
 
 
 def _may_be_deleted(member: MemberEvidence, observed: Observation) -> bool:
-    """A member that may answer may have data that its files lack, and a preStop hook may remove a running member."""
+    """Only a member that is known to be down may lose its pod, and only if no preStop hook would remove the member."""
     if not member.pod or member.pod.is_terminating or why_not_deleted(member, observed):
         return False
     if not isinstance(states_in(observed)[member.name], Down):

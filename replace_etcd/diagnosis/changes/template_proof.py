@@ -61,27 +61,27 @@ def has_unproved_template(observed: Observation, findings: Mapping[str, Finding]
     """Whether a replacement of the pod's member is refused for lack of that proof, even if no rollback is known."""
     if not all(member.own_container for member in observed.members):
         return False
-    found = observed.stateful_set
+    stateful_set = observed.stateful_set
     survivors = {
         name: observed.pods[name] for name in observed.following if name != pod and name not in findings
     }
-    are_behind = survivors and all(is_outdated(survivor, found) for survivor in survivors.values())
+    are_behind = survivors and all(is_outdated(survivor, stateful_set) for survivor in survivors.values())
     cause = findings[pod].cause if pod in findings else None
     return bool(are_behind) and not proof_of_template(
-        found, survivors, observed.pods[pod], cause, observed.revisions
+        stateful_set, survivors, observed.pods[pod], cause, observed.revisions
     )
 
 
 def repair_of_unproved_template(observed: Observation, findings: Mapping[str, Finding]) -> Repair | None:
     """Return the rollback to the survivors' template, if a replacement would be refused for lack of that proof."""
-    found = observed.stateful_set
+    stateful_set = observed.stateful_set
     survivors = {name: observed.pods[name] for name in observed.following if name not in findings}
     failed = {name: observed.pods[name] for name in findings if name in observed.pods}
     needs_new_members = failed and all(each.cause.cure is Cure.REPLACE for each in findings.values())
     if not (needs_new_members and survivors and observed.has_majority and observed.revisions):
         return None
     if any(
-        proof_of_template(found, survivors, pod, findings[name].cause, observed.revisions)
+        proof_of_template(stateful_set, survivors, pod, findings[name].cause, observed.revisions)
         for name, pod in failed.items()
     ):
         return None
@@ -100,7 +100,7 @@ def repair_of_unproved_template(observed: Observation, findings: Mapping[str, Fi
     why = "a replacement has to wait, because no member has run with the pod template"
     return Repair.of(
         Remedy.of(f"roll back to revision {earlier.number} of the pod template", why=why),
-        edits=differences(found.template.json, earlier.template.json),
+        edits=differences(stateful_set.template.json, earlier.template.json),
         failed=renewed,
     )
 

@@ -35,7 +35,7 @@ _TRIED_BY_GUARD = {
     *("affinity", "nodeSelector", "tolerations", "topologySpreadConstraints", "priorityClassName"),
     *("imagePullSecrets", "imagePullPolicy", "terminationGracePeriodSeconds", "resources"),
 }
-"""The fields that do not affect etcd's process once its container has started, or that `shortfall_of` judges."""
+"""The fields that cannot affect etcd once its container has started, and `resources`, which `shortfall_of` judges."""
 _ACCEPTED = re.compile(
     r"(--?|ETCD_)(quota.backend.bytes[= ][\"']?\d+|auto.compaction.retention[= ]\d+[hms]?"
     r"|auto.compaction.mode[= ](periodic|revision)|initial.cluster.state[= ](new|existing)"
@@ -47,7 +47,7 @@ _ACCEPTED = re.compile(
 
 
 def working_members(observed: Observation, killed: Collection[str] = ()) -> list[MemberEvidence]:
-    """Return the members that serve, if only between the times at which a probe has `killed` them."""
+    """Return the members that serve, and those that serve only until a probe has `killed` them again."""
     names = {*observed.following, *killed}
     return [
         member
@@ -89,7 +89,7 @@ def untried_change(
     *,
     others: Sequence[MemberEvidence] = (),
 ) -> str:
-    """Return the pending change that could keep etcd from starting; empty if these or the `others` run with it."""
+    """Return a pending change that could keep etcd from starting; empty if any of `members` or `others` has it."""
     if members and (shortfall := shortfall_of(observed, edited_template(observed, edits))):
         return shortfall.evidence
     if not (members and all(_risky_edits(observed, member, edits) for member in (*members, *others))):
@@ -99,7 +99,7 @@ def untried_change(
 
 
 def untried_config_map(observed: Observation, members: Sequence[MemberEvidence]) -> str:
-    """Return which ConfigMap with etcd's options was written after the start of all these members."""
+    """Return a statement if a ConfigMap with etcd's options was written after the start of all these members."""
     for name in observed.config_maps.found:
         if members and all(name in config_maps_written_since_start(observed, member) for member in members):
             return f"no member has started since ConfigMap {name} was written"
@@ -122,7 +122,7 @@ def _new_authority(observed: Observation, members: Sequence[MemberEvidence]) -> 
 def why_not_restarted(
     observed: Observation, members: Sequence[MemberEvidence], edits: Sequence[Edit] = ()
 ) -> str:
-    """Return the first obstacle, for restarts that have another purpose than the pending change."""
+    """Return why these members must not restart: they would get another release, or an untried change; else empty."""
     return (
         other_release(observed, members, edits)
         or untried_change(observed, members, edits, others=started_members(observed))
@@ -164,6 +164,7 @@ def remedy_to_undo(
         )
     revert = "give the template the values that the members run with"
     for revision in observed.revisions:
+        # All members run this revision, and the template has moved on.
         if running == {revision.name} != {newest}:
             undo = "rollout", "undo", f"statefulset/{observed.name}", f"--to-revision={revision.number}"
             return Remedy.of(revert, kubectl(observed.namespace, *undo), why=why).then("diagnose again")

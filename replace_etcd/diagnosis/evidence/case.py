@@ -1,7 +1,7 @@
-"""One failed member, as the table of causes sees it: how far its start has come, and which run's log counts. No I/O.
+"""Defines `Case`, the input of a sign: one member, the stage of its pod, and the log that counts. No I/O.
 
-A crash loop has phases. Until a container gets further than its last finished run, that run counts, and the member gets
-the same finding as during the back-off.
+A *run* here is one execution of a container. In a crash loop, the last finished run counts until the present run gets
+further. So the member has the same finding whether its container runs again or waits in the back-off.
 """
 
 import re
@@ -54,6 +54,7 @@ class PodStage(Flag):
     EXITED = auto()
     LOCKED = auto()
     SILENT = auto()
+    """The container runs, but the member does not answer. If it still lists the members, it is `LOCKED` instead."""
     OUTSIDE = auto()
     """The member answers, but does not follow the majority's leader."""
     FOLLOWING = auto()
@@ -66,7 +67,7 @@ class PodStage(Flag):
 
 @dataclass(frozen=True)
 class Case:
-    """A member that may have failed. A step that waits for one pod knows nothing of the `etcd` around it."""
+    """A member that may have failed. `etcd` is None if a step has read only that member's pod."""
 
     member: MemberEvidence
     now: datetime
@@ -142,7 +143,7 @@ class Case:
 
     @property
     def _seconds_to_fail_again(self) -> float:
-        """A start that has failed slowly fails as slowly again. A run that may have served shows nothing."""
+        """A start that has failed slowly may fail as slowly again, so its duration is added, unless it had loaded."""
         logs, ended = self.member.logs, self.member.container_status.last_termination
         if not (ended.started_at and ended.finished_at):
             return STARTUP_SECONDS
@@ -153,7 +154,7 @@ class Case:
 
     @property
     def is_opening_damaged_data(self) -> bool:
-        """A large database takes minutes to open, and etcd reads its write-ahead log only afterwards."""
+        """Whether the last run died of damaged data, which this run is still opening. That can take minutes."""
         logs = self.member.logs
         before = read_log(logs.previous)
         if not (
@@ -165,7 +166,7 @@ class Case:
 
     @cached_property
     def log(self) -> str:
-        """The log of the run that counts. The kubelet may report a run late that was killed, or has only begun."""
+        """The log of the run that counts: the previous log if it explains more, as the kubelet's status may lag."""
         logs = self.member.logs
         if last_error(logs.hidden) and not is_etcd_log(logs.current):
             return logs.hidden
@@ -178,31 +179,31 @@ class Case:
 
     @property
     def has_only_script_log(self) -> bool:
-        """Whether only a start script has logged anything in that run."""
+        """Whether only a start script has written to `log`."""
         return bool(last_lines(self.log)) and not is_etcd_log(self.log)
 
     @cached_property
     def error(self) -> str | None:
-        """The error with which etcd has ended that run."""
+        """The fatal error in `log`; None if etcd has logged none."""
         return last_error(self.log)
 
     @property
     def ended(self) -> Termination:
-        """How the container has last ended; empty if that was before the run whose error counts."""
+        """The container's last termination; empty if the running container has logged a newer fatal error."""
         is_outdated = self.member.is_running and not self.is_between_crashes and self.error
         return Termination() if is_outdated else self.container.last_termination
 
     @cached_property
     def logged(self) -> LogFinding | None:
         """The known message that explains the failure. A warning about a peer counts only while it is repeated."""
-        whole = _failure_in(self.log)
+        overall = _failure_in(self.log)
         if self.stage is PodStage.EXITED:
             has_other_end = self.error or self.ended.reason in ("OOMKilled", *NOT_STARTED)
             # A probe that needs the quorum fails if the member cannot reach its peers. The log then has the cause.
             is_by_probe = failed_probe(self.member) and not has_other_end
-            return whole if whole and (whole.fatal or is_by_probe) else None
-        is_stuck_at_start = whole and whole.logged_cause not in OF_PEERS and SERVING not in self.log
-        found = _failure_in(self.member.logs.recent) or (whole if is_stuck_at_start else None)
+            return overall if overall and (overall.fatal or is_by_probe) else None
+        is_stuck_at_start = overall and overall.logged_cause not in OF_PEERS and SERVING not in self.log
+        found = _failure_in(self.member.logs.recent) or (overall if is_stuck_at_start else None)
         # A member that answers also logs another process's cluster ID.
         is_of_others = found and self.stage is PodStage.OUTSIDE and found.logged_cause in CURED_BY_REPLACEMENT
         return None if is_of_others else found
@@ -219,6 +220,6 @@ class Case:
 
 
 def _failure_in(log: str) -> LogFinding | None:
-    """Raft does not use the time of day, and members that serve warn of a clock for as long as it differs."""
+    """A clock warning is ignored: Raft does not use the time of day, and members that serve log that warning, too."""
     found = read_log(log)
     return None if found and found.logged_cause is LoggedCause.CLOCK else found

@@ -1,4 +1,4 @@
-"""What a person needs if no cause is known: what has changed, what the logs repeat, and what is ruled out. No I/O."""
+"""Collects clues if no cause is known: what has changed, what the logs repeat, and what is ruled out. No I/O."""
 
 from collections import Counter
 from collections.abc import Iterator
@@ -37,7 +37,7 @@ def _most_common(warnings: Counter[str]) -> list[tuple[str, int]]:
 
 
 def _ruled_out(observed: Observation) -> Iterator[str]:
-    """Yield only what evidence that was read speaks against."""
+    """Yield the usual causes that the failed members do not have. Evidence that was not read rules nothing out."""
     failed = [
         each for each in observed.members if each.name not in observed.following and not each.is_only_ready
     ]
@@ -86,6 +86,7 @@ def _of_template(observed: Observation) -> Iterator[str]:
 
 
 def _of_sources(observed: Observation) -> Iterator[str]:
+    """Yield each Secret or ConfigMap that was written after a running member started, and those that are unread."""
     times = {source: at for source, at in observed.changed_at.items() if isinstance(at, datetime)}
     if unread := [source for source in observed.changed_at if source not in times]:
         yield f"not known for {enumerated(unread)}, which could not be read"

@@ -25,7 +25,7 @@ FIRST_STARTS = timedelta(minutes=2)
 
 
 class Suspicion(NamedTuple):
-    """What is known against one member, as a clause that follows the pod's name, and with its evidence apart."""
+    """The doubts about one member: `text` follows the pod's name, and `parts` has the evidence in separate fields."""
 
     text: str
     parts: Failure
@@ -41,7 +41,7 @@ def doubts_about(observed: Observation) -> list[Doubt]:
 
 
 def suspicions_about(observed: Observation) -> dict[str, Suspicion]:
-    """Return the same by pod. A slow disk explains the other signs, so people are told only of that."""
+    """Return the doubts by pod. A slow disk explains the other signs, so `parts` then has only the slow disk."""
     newest = max((status.raft_index for status in observed.statuses.values()), default=0)
     suspicions = {}
     for member in observed.members:
@@ -95,7 +95,7 @@ def _slow_disk(member: MemberEvidence) -> Sign:
 
 
 def has_restarted_lately(member: MemberEvidence, now: datetime) -> bool:
-    """Whether etcd's container keeps restarting. The kubelet reports its last end for as long as the pod lives."""
+    """Whether etcd's container keeps restarting. Restarts count only if the last one was recent."""
     return _restarts(member, now) is not None
 
 

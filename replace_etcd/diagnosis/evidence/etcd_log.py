@@ -22,6 +22,8 @@ _LAST_MINUTES = timedelta(minutes=5)
 _SHUTDOWN_ENTRIES = 200
 """If more entries than this follow a fatal line, the process did not exit because of that line."""
 
+# of etcd 3.4 (`2024-01-02 03:04:05.678901 W | rafthttp: message`), and `raft2024/01/02 03:04:05 INFO: message`.
+# The formats besides zap's JSON: zap's console format (time, level, caller and message, separated by tabs), capnslog
 _ZAP_CONSOLE = re.compile(
     r"\d[\w:.+-]{8,40}\t(?P<level>[A-Za-z]{4,6})\t(?:[\w.-]{1,40}\t)?(?P<source>\S{1,200}\.go:\d+)\t(?P<rest>.*)"
 )
@@ -156,7 +158,7 @@ def last_slow_sync(text: str) -> datetime | None:
 
 @_once_for_each_log
 def slow_requests(text: str, message: str) -> list[SlowRequest]:
-    """Return the requests with this warning. A request without a response may only have waited for a quorum."""
+    """Return the answered requests with this warning. A request without a response may just have lacked a quorum."""
     requests = []
     for entry in _parse(text):
         took, size = (entry.took, entry.response_bytes) if entry.message == message else ("", 0)
@@ -175,7 +177,7 @@ def is_campaigning(text: str) -> bool:
 
 
 def warnings_in(text: str) -> list[str]:
-    """Return the message of each warning and error of the log's last minutes. Their other fields may have keys."""
+    """Return the message of each warning and error of the log's last minutes, without the fields that may have keys."""
     entries = (each for each in _last_minutes(text) if each.level in ("warn", "error"))
     return [_shorten(each.message) for each in entries if not _starts_with(each, messages.HARMLESS)]
 
@@ -370,7 +372,7 @@ def _starts_with(entry: _Entry, phrases: Sequence[str]) -> bool:
 
 @cache
 def _any_of(*phrases: str) -> re.Pattern[str]:
-    """Without a phrase, the pattern matches nothing."""
+    """Return a pattern that matches any of the phrases; without a phrase, it matches nothing."""
     return re.compile("|".join(_pattern(phrase).pattern for phrase in phrases) or "(?!)")
 
 
@@ -422,7 +424,6 @@ def _parse_plain_lines(lines: list[str]) -> list[_Entry]:
 
 
 def _parse_logger_line(line: str) -> _Entry | None:
-    """Parse a line of one of etcd's loggers."""
     if line.startswith("{"):
         fields = _json_strings(line)
         return _zap_entry(fields) if "level" in fields and "msg" in fields else None
@@ -449,9 +450,8 @@ def _parse_logger_line(line: str) -> _Entry | None:
 
 def _zap_entry(fields: dict[str, str]) -> _Entry:
     error, source, member_id = (fields.get(name, "") for name in ("error", "caller", "local-member-id"))
-    change = fields["msg"].partition(" ")[
-        0
-    ]  # the fields of a peer that is updated or removed begin with that word
+    # The fields about an updated or removed peer have the message's first word as their prefix.
+    change = fields["msg"].partition(" ")[0]
     peer_id, peer_urls = (
         fields.get(name) or fields.get(f"{change}-{name}", "")
         for name in ("remote-peer-id", "remote-peer-urls")

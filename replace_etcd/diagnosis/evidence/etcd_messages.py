@@ -274,10 +274,8 @@ _DATA = (
         "proto: Record: ",
         "proto: wrong wireType",
         "cannot parse invalid wire-format data",  # since 3.7, with another library for protobuf
-        within=(
-            *_READING_THE_LOG,
-            "discovery failed",
-        ),  # the first reading, for the snapshots, has no other words
+        # etcd first reads the log for its snapshots, and reports an error there only as "discovery failed".
+        within=(*_READING_THE_LOG, "discovery failed"),
     ),
     *_etcd(
         LoggedCause.DAMAGED_DATABASE,

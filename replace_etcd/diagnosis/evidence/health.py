@@ -10,7 +10,7 @@ from replace_etcd.observation.value import STATUS, Observation
 
 
 def why_uncompared(observed: Observation) -> str:
-    """Return the error of a comparison that was tried and has failed. An only member needs no permission for one."""
+    """Return why the members' data could not be compared; else empty. A denial to an only member does not count."""
     sample = observed.majority.sample
     why = observed.majority.why_no_hashes or (sample.why_incomplete if sample else "")
     return "" if len(observed.members) == 1 and denial_in(why) else why
@@ -22,7 +22,7 @@ def why_unasked(observed: Observation) -> list[str]:
 
 
 def about_data(observed: Observation) -> str:
-    """Return the sentence about a comparison that proves less than equal hashes; otherwise nothing."""
+    """Return a sentence if the comparison of the data has failed, or has covered only a sample; else empty."""
     if why := why_uncompared(observed):
         return f"Their data could not be compared ({quoted(why)})."
     sample = observed.majority.sample
@@ -63,12 +63,12 @@ def unlisted_pods(observed: Observation) -> list[str]:
         if not (each.status and each.status.member_id in listed)
         and not any(belongs_to(member, each.name) for member in silent)
     ]
-    has_stranger = any(not any(belongs_to(member, m.name) for m in observed.members) for member in silent)
+    has_unmatched = any(not any(belongs_to(member, m.name) for m in observed.members) for member in silent)
     have_pod_names = all(
         belongs_to(listed[status.member_id], pod)
         for pod, status in observed.following.items()
         if status.member_id in listed
     )
     return (
-        [pod for pod in pods if pod not in observed.following] if have_pod_names or not has_stranger else []
+        [pod for pod in pods if pod not in observed.following] if have_pod_names or not has_unmatched else []
     )

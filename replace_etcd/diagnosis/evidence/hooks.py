@@ -1,4 +1,4 @@
-"""Judges a preStop hook by what it runs, for every command. No I/O."""
+"""Decides from its command whether a preStop hook may remove the member from the cluster. No I/O."""
 
 import re
 
@@ -34,7 +34,7 @@ def harm_of_hook(observed: Observation) -> str:
 
 
 def harm_of_own_hook(observed: Observation, pod: str) -> str:
-    """Return the same for the hooks that a pod has, and the template lacks."""
+    """Return what a hook does that may remove the member, for the hooks that this pod has and the template lacks."""
     hooked = observed.hooks_outside_template(pod).items()
     harms = (why_hook_may_remove(each, observed.own_hooks.get(key, NOT_READ)) for key, each in hooked)
     return next(filter(None, harms), "")
@@ -48,7 +48,7 @@ def may_run_harmful_hook(observed: Observation) -> bool:
 
 
 def has_hook(pod: Pod | None) -> bool:
-    """Whether a pod `as_stated` has a preStop hook. The template may have lost it, or have it back."""
+    """Whether a pod has a preStop hook. Pass the stated pod, so that the hook of an injected sidecar does not count."""
     return bool(pod and _hooks_in(pod))
 
 

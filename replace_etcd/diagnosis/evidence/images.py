@@ -19,13 +19,13 @@ def release_of_data(log: str) -> str:
 
 
 def image_for_data(failing: str, release: str, have_run: Sequence[str], on_node: Sequence[str]) -> str | None:
-    """Return an image of that release: one that this etcd has run, or else one of the same repository on its node."""
+    """Return an image of `release` that this etcd has run or its node has; else a former image of unknown release."""
     others = [each for each in have_run if each != failing]
     repository = Image.of(failing).repository
     cached = [each for each in on_node if Image.of(each).repository == repository]
-    of_release = [each for each in (*others, *cached) if release and _release_of(each) == release]
+    matching = [each for each in (*others, *cached) if release and _release_of(each) == release]
     not_known = [each for each in others if not (release and _release_of(each))]
-    return next(iter([*of_release, *not_known]), None)
+    return next(iter([*matching, *not_known]), None)
 
 
 def exact_release(image: str) -> str:

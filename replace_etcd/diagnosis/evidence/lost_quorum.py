@@ -28,7 +28,7 @@ def pods_held_back(observed: Observation) -> dict[str, str]:
 
 
 def may_need_recovery(observed: Observation, findings: Mapping[str, Finding]) -> bool:
-    """A recovery gives members other data and other volumes. The table's traits and marks say whether that helps."""
+    """Whether a recovery could help. It gives members other data or volumes, so some cause has to lie in those."""
     if any(
         finding.cause.has(Trait.OUTLASTS_RESTORE) or Mark.OF_LOAD in finding.marks
         for finding in findings.values()

@@ -80,7 +80,7 @@ def states_in(observed: Observation) -> dict[str, MemberState]:
 
 
 def states_of(members: Sequence[MemberEvidence], now: datetime) -> dict[str, MemberState]:
-    """The same for a step, which has read only the pods, the answers and the logs."""
+    """Like `states_in`, for a step that has read only the pods, the answers and the logs."""
     return {member.name: _state_of(Case(member, now), members) for member in members}
 
 
@@ -119,8 +119,8 @@ def unasked(states: States) -> dict[str, Unknown]:
 def not_to_stop(states: States, voters: int) -> dict[str, Unknown]:
     """Return the unknown members because of which etcd must not be stopped for a lost quorum.
 
-    Those members may be a quorum, with the members that follow a leader. Fewer suffice if a Ready pod was not reached,
-    because the member list may be shorter than the list of pods; or if a password was rejected, which takes a quorum.
+    They count if they may complete a quorum with the members that follow a leader. They also count if a Ready pod was
+    not reached (the member list may be short), or if etcd has rejected a password (which takes a quorum).
     """
     unknown = unknown_among(states, Gap.UNREACHED, Gap.TIMED_OUT, Gap.DENIED, Gap.LOCKED)
     following = sum(isinstance(state, Answered) and may_serve(state) for state in states.values())
@@ -133,7 +133,7 @@ def not_to_stop(states: States, voters: int) -> dict[str, Unknown]:
 
 
 def _has_witness(members: Sequence[MemberEvidence]) -> bool:
-    """A member that follows a silent leader proves the opposite: that leader works."""
+    """Whether a member has answered. That does not count if members follow a silent leader, because that one works."""
     statuses = [member.status for member in members if member.status]
     leaders = {status.leader_id for status in statuses if not status.learner} - {NOBODY}
     has_answer = bool(statuses) or any(member.denies_status for member in members)
@@ -166,7 +166,7 @@ def _gap_in(case: Case, members: Sequence[MemberEvidence]) -> Gap | None:
 
 
 def _gap_of_silence(case: Case, members: Sequence[MemberEvidence]) -> Gap | None:
-    """`etcdctl` has run in the container, and has got no answer."""
+    """Like `_gap_in`, if `etcdctl` has run in the container and has got no answer."""
     member, log = case.member, case.member.logs.current
     said = member.answer.words if member.answer else ""
     is_opening = OPENS_DATA.search(log) and not STARTS_SERVER.search(log) and not member.logs.beginning
@@ -196,18 +196,18 @@ def _fails_with_its_template(member: MemberEvidence, members: Sequence[MemberEvi
 
 
 def _passes_own_probe(member: MemberEvidence) -> bool:
-    """A sidecar or a readiness gate that keeps the pod from being Ready says nothing against etcd."""
+    """Whether etcd's container is ready. A sidecar or a readiness gate may still keep the pod from being Ready."""
     return member.container_status.is_ready and bool(member.own_container.readiness_probe)
 
 
 def _answers_peers(case: Case) -> bool:
-    """A process that hangs is silent on its peer port, too."""
+    """Whether a peer has reached the member. It then does not hang: a hung process is silent on every port."""
     trials = case.etcd.peer_trials if case.etcd else []
     return any(trial.peer == case.member.name and trial.reach is Reach.REACHED for trial in trials)
 
 
 def _has_crashed(case: Case) -> bool:
-    """The kubelet reports late that a container has ended. A crash loop counts until a run has begun to serve."""
+    """Judge by the log, because the kubelet reports an end late. A crash loop counts until a run begins to serve."""
     log = case.member.logs.current
     is_proved_by_probe = case.member.is_ready and case.member.own_container.readiness_probe.is_http
     return bool(last_error(log)) or (case.is_between_crashes and not (SERVING in log or is_proved_by_probe))

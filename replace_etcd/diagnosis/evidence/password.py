@@ -35,7 +35,7 @@ def wrong_password(observed: Observation) -> tuple[str, Remedy] | None:
 
 
 def remedy_to_set_password(observed: Observation) -> Remedy:
-    """Only `recover` can act as root without the old password."""
+    """Return the remedy that runs `recover`, because only that command can act as root without the old password."""
     command = ours("recover", user_cluster=observed.namespace, stateful_set=observed.name)
     if not may_have_password(observed.container):
         return Remedy.of(
@@ -48,7 +48,7 @@ def remedy_to_set_password(observed: Observation) -> Remedy:
 
 
 def untried_password(observed: Observation, said: Sequence[str]) -> Remedy | None:
-    """Return how to try a password that the pods have, if the members want a login that needs a missing shell."""
+    """Return how to try the pods' password, if etcd wants a login, and the image has no shell to pass the password."""
     if (
         not (_has_password(observed) and any(map(denial_in, said)) and observed.etcdctl)
         or observed.etcdctl.logs_in_as_root
@@ -96,7 +96,7 @@ def remedy_to_try_password(observed: Observation) -> Remedy:
 
 
 def _is_rejected(member: MemberEvidence, observed: Observation) -> bool:
-    """A member that a probe keeps restarting seldom answers, but the probe's output is in an Event."""
+    """A member that a probe keeps restarting seldom answers, so the probe's output in the Events counts, too."""
     if member.answer and PASSWORD_REJECTED in member.answer.words:
         return True
     has_logged_in = bool(observed.statuses and observed.etcdctl and observed.etcdctl.logs_in_as_root)

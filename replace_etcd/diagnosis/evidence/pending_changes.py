@@ -45,7 +45,7 @@ def pending_changes(observed: Observation, edits: Sequence[Edit]) -> list[Pendin
 
 
 def edited_template(observed: Observation, edits: Sequence[Edit]) -> PodTemplate:
-    """Return the template with those of the edits that are not of a ConfigMap."""
+    """Return the pod template after these edits. Edits of a ConfigMap are ignored."""
     of_template = [edit for edit in edits if not edit.config_map]
     return PodTemplate(applied(observed.stateful_set.template.json, of_template))
 
@@ -103,7 +103,7 @@ def origin_of(observed: Observation, member: MemberEvidence) -> PodTemplate | No
 
 
 def _volumes_of(origin: PodTemplate, stateful_set: StatefulSet) -> list[Object] | None:
-    """The controller replaces a volume that has the name of a claim template, and puts that volume first."""
+    """Return the template's volumes as the pod has them. The controller replaces one that is named like a claim."""
     claims = {claim.name for claim in stateful_set.claim_templates}
     volumes = [
         volume if volume.name in claims else origin.volume(volume.name)
@@ -113,7 +113,7 @@ def _volumes_of(origin: PodTemplate, stateful_set: StatefulSet) -> list[Object] 
 
 
 def _changed_in_place(origin: PodTemplate, member: MemberEvidence) -> Iterator[Edit]:
-    """Only the image and the resources of a container can change."""
+    """Yield what was changed in the running pod. Kubernetes allows that only for the image and the resources."""
     path, own = ["spec", "containers", member.container], member.own_container
     stated = origin.find_container(member.container)
     if stated and not is_same_image(own.image, stated.image):
@@ -135,7 +135,7 @@ def _outside_template(observed: Observation, member: MemberEvidence) -> Iterator
 
 
 def _text(edit: Edit, value: Any) -> str:
-    """Any variable, argument or annotation may be a secret, whatever its name."""
+    """Return the value as text; `HIDDEN` unless it is known to be public, because any variable may be a secret."""
     if value is None:
         return ""
     match edit.path:

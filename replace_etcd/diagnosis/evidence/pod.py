@@ -1,4 +1,4 @@
-"""The finding about a member, and what Kubernetes reports about its container. Does no I/O."""
+"""Defines `Finding`, and reads what Kubernetes reports about a member's container. No I/O."""
 
 import re
 from collections.abc import Callable, Mapping
@@ -44,7 +44,7 @@ class Mark(Flag):
 
 
 class TableEntry(Protocol):
-    """What the remedies need of an entry of the table of causes (`entry.py`), which imports them."""
+    """The part of `Entry` that the remedies use. They cannot import `entry.py`, because that module imports them."""
 
     @property
     def remedy(self) -> str:
@@ -52,11 +52,11 @@ class TableEntry(Protocol):
 
     @property
     def why(self) -> str:
-        """The same for the reason."""
+        """The reason for the action, also with placeholders."""
 
     @property
     def otherwise(self) -> str:
-        """The same for the alternative."""
+        """The alternative to the action, also with placeholders."""
 
     @property
     def change(self) -> Callable[..., Any] | None:
@@ -87,7 +87,7 @@ class Finding:
     entry: TableEntry | None = field(default=None, compare=False)
     """The entry of the table of causes, which has the cure."""
     names: Mapping[str, str] = field(default_factory=dict, compare=False)
-    """What the entry's remedy refers to."""
+    """The values for the placeholders in the entry's remedy."""
     marks: Mark = field(default=Mark.NONE, compare=False)
     conclusion: str = field(default="", compare=False)
     """What a replacement would do, if the kind of the cause does not say enough."""
@@ -133,6 +133,7 @@ def failed_probe(member: MemberEvidence, container: str = "") -> str:
 
 
 def _fits_probe(ended: Termination, pod: Pod, container: Container, name: str) -> bool:
+    """Whether the container ended when it would have ended if this probe had never passed."""
     if not (ended.started_at and ended.finished_at) or ended.reason == "OOMKilled":
         return False
     probe, lasted = container.probe(name), (ended.finished_at - ended.started_at).total_seconds()
@@ -157,7 +158,7 @@ def output_of_probe(
 
 
 def pull_error_of(member: MemberEvidence, status: ContainerStatus) -> str:
-    """During the back-off, kubelets before 1.32 report the registry's error only in an Event."""
+    """Return why the container cannot start. In the back-off, kubelets before 1.32 have a pull error only in Events."""
     events = events_about(member, status.name)
     errors = [event.message for event in events if event.message.startswith("Failed to pull")]
     # The image of a pod can be changed, and the back-off's message names the present image.
@@ -183,8 +184,8 @@ def has_failed_probes(member: MemberEvidence, now: datetime) -> bool:
     """Whether the pod is not Ready although each probe has had its turn."""
     if not member.is_running or member.is_ready:
         return False
-    turns = seconds_until_ready(member.own_container)
-    return 0 < turns < seconds_running(member, now)
+    probe_seconds = seconds_until_ready(member.own_container)
+    return 0 < probe_seconds < seconds_running(member, now)
 
 
 def seconds_running(member: MemberEvidence, now: datetime) -> float:

@@ -16,7 +16,7 @@ def quoted(text: str) -> str:
 
 
 def has_password(value: object) -> bool:
-    """Whether a JSON value has a password: in a text, or as the value of a variable. A reference is none."""
+    """Whether a JSON value has a password, in a text or in a variable. A reference such as `$PASSWORD` is none."""
     if isinstance(value, dict):
         variable = f"{value.get('name')}={value['value']}" if "value" in value else ""
         return any(map(has_password, [variable, *value.values()]))

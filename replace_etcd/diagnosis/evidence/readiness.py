@@ -1,6 +1,6 @@
 """Finds what keeps the pod of a member that serves from being Ready: a sidecar, etcd's probe, or a gate. No I/O.
 
-The pod's status says which container it is. Only then do the Events and the log of that container say why.
+The pod's status shows which container is not ready. The Events and the log of that container then show why.
 """
 
 import re
@@ -81,6 +81,7 @@ def _stopped_sidecar(member: MemberEvidence, status: ContainerStatus, now: datet
     logs = member.sidecar_logs.get(name, Logs())
     log = logs.previous if status.is_running else logs.current or logs.previous
     state = ", ".join(filter(None, (status.waiting.reason, describe_exit(ended) if ended else "")))
+    # The termination message is quoted only if there is no log.
     evidence = [*([quoted(ended.message)] if ended.message and not log else _quote_of(log, logs)), state]
     remedy = _to_read_log(member, status, f"fix the error of container {name}")
     if ended.reason == "OOMKilled":
@@ -121,7 +122,7 @@ def _probe_of_etcd(member: MemberEvidence) -> Unready | None:
     remedy = Remedy.of(f"fix the quoted error of the {probe} of container {member.container}")
     of_handshake = (said, rejection_of_probe(member.own_container, probe, said, member.logs.current))
     if not member.own_container.probe(probe).runs_command and any(
-        map(OF_KUBELETS_REQUEST.search, of_handshake)
+        map(OF_KUBELETS_REQUEST.search, tls_errors)
     ):
         action = TO_METRICS_PORT.format(probe=probe, container=member.container)
         remedy = Remedy.of(action, why=NO_CERTIFICATE)
@@ -148,8 +149,9 @@ def _failing_probe(member: MemberEvidence, status: ContainerStatus) -> tuple[str
     name = probes.STARTUP if is_starting else probes.READINESS
     probe, since = spec.probe(name), status.running_since
     if unready := pod.condition("ContainersReady").changed_at:
-        turns = (probe.failure_threshold + 1) * max(probe.period_seconds, probe.timeout_seconds)
-        since = max(filter(None, (since, unready - timedelta(seconds=turns))))
+        # The probe had begun to fail up to this long before the container was marked as not ready.
+        failing_seconds = (probe.failure_threshold + 1) * max(probe.period_seconds, probe.timeout_seconds)
+        since = max(filter(None, (since, unready - timedelta(seconds=failing_seconds))))
     return name, output_of_probe(member, name, status.name, since)
 
 

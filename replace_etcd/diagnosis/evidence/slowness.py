@@ -22,10 +22,10 @@ WINDOW, INTERVAL = timedelta(minutes=1), timedelta(seconds=10)
 INTERVALS = 5
 """Slowness lasts if so many intervals of the window have a slow request."""
 FLOOD, INTERVALS_OF_FLOOD = 500, 2
-"""So many slow requests push the earlier intervals out of the lines that were read."""
+"""With this many slow requests, the lines that were read cover less time, so fewer intervals suffice."""
 MANY_WARNINGS = 20
 VERY_SLOW_SECONDS, SMALL_RESPONSE = 1.0, 2**12
-"""Fewer requests count only if they are this slow and this small, because a periodic large read is normal."""
+"""Below `MANY_WARNINGS`, only requests this slow and this small count, because a periodic large read is normal."""
 LARGE_RESPONSE = 2**20
 COMPARE_METRICS = Remedy.of(
     "compare etcd's metrics of CPU, disk syncs and peer round trips",

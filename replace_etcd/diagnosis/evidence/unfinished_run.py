@@ -1,4 +1,4 @@
-"""Explains what an unfinished replacement does to the pods, and how anybody continues a run on any machine. No I/O."""
+"""Explains what an unfinished replacement does to the pods, and how to continue a run from any machine. No I/O."""
 
 from replace_etcd.kubernetes.held_back_pods import held_back
 from replace_etcd.models.commands import OurCommand, ours
@@ -16,7 +16,7 @@ DNS_CACHES = "the peers may have the member's former address until their DNS cac
 
 
 def remedy_to_take_over(namespace: str, record: Record) -> Remedy:
-    """Return how a replacement or a recovery is finished whose run the person's Temporal does not have."""
+    """Return how to finish a run that has a record in the cluster, but is unknown to the person's Temporal."""
     stateful_set = record.recovery.stateful_set if record.recovery else record.replica.rpartition("-")[0]
     driver = f"the command of {record.held_by} still runs" if record.held_by else "another Temporal has it"
     is_undo = record.action is Action.UNDO
@@ -29,7 +29,7 @@ def remedy_to_take_over(namespace: str, record: Record) -> Remedy:
 
 
 def if_temporal_is_lost(namespace: str, record: Record | None) -> Sentence:
-    """Return the alternative for an open run of a shared worker, for somebody who has not asked Temporal."""
+    """Return the hint to take over an open run of a shared worker, in case Temporal has lost that run; else empty."""
     if record is None or record.outcome or record.held_by:
         return ""
     return [
@@ -47,7 +47,7 @@ def remedy_to_continue(namespace: str, replica: str, record: Record | None) -> R
     """Return how a replacement is finished. `start` itself names `take-over` if another machine has the run."""
     unfinished = f"the replacement of {replica} has not finished"
     if record and record.outcome is None and not record.held_by:
-        # By its ID, since the newest run may be a refused recovery.
+        # Name the run by its ID, because the namespace's newest run may be a refused recovery.
         status = ours("status", record.workflow_id)
         remedy = Remedy.of("see where the run stands", status, why=unfinished)
         return remedy.otherwise(if_temporal_is_lost(namespace, record))
@@ -120,7 +120,7 @@ def remedy_for_stale_dns(cause: Cause) -> Remedy | None:
 
 
 def has_claims(observed: Observation, member: MemberEvidence) -> bool:
-    """Whether the member's claims exist and last, or may not be read."""
+    """Whether the member's claims exist and are not being deleted; also true if the claims may not be read."""
     if any(fact.what == STORAGE for fact in member.unread):
         return True
     lasting = {claim.name for claim in member.claims if not claim.is_terminating}

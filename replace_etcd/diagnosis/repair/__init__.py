@@ -1,1 +1,1 @@
-"""What a repair of the whole etcd consists of; `decision.py` adds up the parts that the other modules find."""
+"""Plans a repair of the whole etcd. Each module finds one part of the repair, and `decision.py` merges the parts."""

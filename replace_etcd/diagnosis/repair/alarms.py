@@ -1,4 +1,7 @@
-"""What etcd's two alarms need, during which etcd refuses writes. Does no I/O."""
+"""Finds the repair or the remedy for the alarms NOSPACE and CORRUPT, during which etcd refuses writes. No I/O.
+
+A full database loses its history, and is defragmented. If *live data* (the present values) fills it, the quota rises.
+"""
 
 from collections.abc import Iterator, Mapping, Sequence
 
@@ -27,9 +30,9 @@ from replace_etcd.observation.value import MemberEvidence, Observation
 
 Statuses = Mapping[str, MemberStatus]
 LIVE = 0.75
-"""Below this share of live data, a defragmented database is smaller than `FULL`."""
+"""Live data fills a database from this share of the quota on. Less stays below `FULL` after a defragmentation."""
 ROOMY = 0.5
-"""Below this share of the quota, a defragmentation is not worth blocking a member."""
+"""Below this share of the quota, the alarm is only disarmed: a defragmentation is not worth blocking a member."""
 DISARM = ["alarm", "disarm"]
 
 
@@ -47,7 +50,7 @@ def killed_for_alarm(observed: Observation) -> list[str]:
 
 
 def _is_killed(member: MemberEvidence, observed: Observation) -> bool:
-    """The Events of a member that serves are not read. Only a probe makes the kubelet stop a container of a pod."""
+    """Whether the liveness probe kills the member. A serving member's Events are unread, so any recent stop counts."""
     ended = member.container_status.last_termination
     was_stopped = ended.exit_code in (0, *SIGNALS) and ended.reason in ("Completed", "Error")
     is_recent = seconds_since_exit(member, observed.now) < RECENTLY.total_seconds()
@@ -65,7 +68,7 @@ def _shows_alarm(member: MemberEvidence) -> bool:
 
 
 def repair_of_space(observed: Observation) -> Repair | None:
-    """Return what a full database needs, also one that only live data is about to fill."""
+    """Return the repair that frees space during the alarm, or raises a quota that live data fills; else None."""
     members, killed = observed.following, killed_for_alarm(observed)
     has_alarm = bool(killed) or has_full_database(observed)
     quota = quota_of(observed, members)
@@ -76,6 +79,7 @@ def repair_of_space(observed: Observation) -> Repair | None:
     if live:
         if not space.higher_quota:
             return None
+        # The first restarts already set the higher quota, so the step that frees space has nothing left to raise.
         raised = space.model_copy(update={"quota": space.higher_quota, "higher_quota": 0, "edits": []})
         return Repair.of(
             Remedy.of(f"raise the quota to {in_mebibytes(space.higher_quota)}", why=_full_of(live, quota)),
@@ -109,7 +113,7 @@ def _space(observed: Observation, quota: int | None) -> Space:
 def _instead_of_raising(
     observed: Observation, quota: int | None, higher: int, change: Change
 ) -> Iterator[str]:
-    """Yield what a person has to do, for each reason for which no run can raise the quota."""
+    """Yield what a person has to do, for each reason why a run cannot raise the quota."""
     for member in observed.members:
         if member.pod and not member.is_only_ready and (why := why_not_deleted(member, observed)):
             yield f"move the data to an etcd with lasting volumes (no pod may restart, because {why})"
@@ -172,14 +176,14 @@ def remedy_without_run(observed: Observation, members: Statuses) -> Remedy | Non
 
 
 def remedy_for_live_data(why_not_raised: str) -> Remedy:
-    """Return what is left if the quota cannot be raised by a run."""
+    """Return the remedy if live data fills the database, and no run can raise the quota."""
     return Remedy.of("delete keys through the application that owns them").otherwise(
         f"if you need all keys, {why_not_raised}"
     )
 
 
 def why_alarm_may_return(absent: Sequence[str]) -> str:
-    """Return the limit of a repair that cannot reach these members. One member's alarm stops the writes of all."""
+    """Return the warning for a repair that cannot reach these members. One member's alarm stops the writes of all."""
     return (
         f"the repair was planned without {enumerated(absent)}: a member that returns with its full database and its"
         " former quota can raise the alarm again, and you then have to repeat the repair"
@@ -195,5 +199,5 @@ def remedy_to_end_corrupt_alarm(observed: Observation, members: Statuses) -> Rem
 
 
 def works_in_pod(observed: Observation) -> bool:
-    """Whether a command in a member's pod is enough: no client Pod was needed to ask the members."""
+    """Whether a person can run `etcdctl` in a member's pod. That is not so if the members needed a client Pod."""
     return observed.etcdctl is not None and observed.trial_client is None

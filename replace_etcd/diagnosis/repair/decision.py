@@ -142,7 +142,7 @@ def suspension_of_option(incident: ObservedIncident) -> Repair:
         for pod, finding in own_findings.items()
         if not finding.is_symptom
     ]
-    # The log of a run that was killed while it loaded its data is gone by now, and a restored member has to load again.
+    # A restored member has to load its data again. So it gets more time if a probe has killed it, even without a log.
     proposed += [
         time_to_start(finding, observed.member(pod), templates)
         for pod, finding in own_findings.items()
@@ -155,7 +155,7 @@ def suspension_of_option(incident: ObservedIncident) -> Repair:
         [each for each in changes if not _renames_container(observed, each.edits)]
     )
     repair = _with_precautions(
-        observed, _merged(observed, [of_template]), findings, may_restart=_data_outlives_pods(observed)
+        observed, _merged(observed, [own_repair]), findings, may_restart=_data_outlives_pods(observed)
     )
     return repair.model_copy(update={"down": [], "crashing": [], "restarted": [], "is_part_of_restore": True})
 
@@ -231,7 +231,6 @@ def _with_memory_of_members(observed: Observation, repair: Repair) -> Repair:
 
 
 def _data_outlives_pods(observed: Observation) -> bool:
-    """Whether every member that answers would keep its data if its pod were deleted."""
     return not any(why_not_deleted(member, observed) for member in observed.members if member.status)
 
 
@@ -300,7 +299,7 @@ def check_restarts(observed: Observation, repair: Repair) -> list[Check]:
 def pods_that_may_restart(repair: Repair, pods: Sequence[str], outdated: Sequence[str]) -> list[str]:
     """Return those of the members' pods that the repair may restart.
 
-    Only the compaction shows whether a full database needs a higher quota, and that step cannot be taken back.
+    If the quota may have to rise, all pods count: only the compaction shows that, and it cannot be rolled back.
     """
     changes_template = repair.edits or repair.suspended or repair.suspended_earlier
     due = {*repair.failed}
@@ -314,7 +313,6 @@ def pods_that_may_restart(repair: Repair, pods: Sequence[str], outdated: Sequenc
 
 
 def _needs_restart_of_working(repair: Repair, working: Sequence[MemberEvidence]) -> bool:
-    """Whether the repair achieves nothing unless working members restart."""
     if any(member.name in (*repair.failed, *repair.restarted) for member in working):
         return True
     return not (repair.begins_with_restarts or repair.space)
@@ -383,7 +381,6 @@ def _repair_from_changes(changes: Sequence[Change], **pods: list[str]) -> Repair
 
 
 def _in_words(parts: Sequence[Remedy]) -> Remedy:
-    """Return what all parts do; a remedy without words if no part does anything."""
     return joined([part for part in parts if part.sentence] or [NOTHING.remedy])
 
 
@@ -573,16 +570,16 @@ def for_the_owner(observed: Observation, repair: Repair) -> Repair:
     container = observed.container
     space = repair.space
     clauses = [what_makes_it_last(stateful_set, container, repair.edits, "the change")]
-    of_service = service_to_commit(stateful_set, repair.service)
+    service_changes = service_to_commit(stateful_set, repair.service)
     if space:
         clauses.append(what_makes_it_last(stateful_set, container, space.edits, "a higher quota"))
         space = space.model_copy(
             update={
                 "to_commit": what_to_commit(stateful_set, container, [*repair.edits, *space.edits])
-                + of_service
+                + service_changes
             }
         )
-    to_commit = what_to_commit(stateful_set, container, repair.edits) + of_service
+    to_commit = what_to_commit(stateful_set, container, repair.edits) + service_changes
     return repair.model_copy(
         update={"owner": [*filter(None, clauses)], "to_commit": to_commit, "space": space}
     )
@@ -607,7 +604,7 @@ def _removals_of_killing_probes(observed: Observation, repair: Repair) -> list[E
 
 
 def _obstacles_to(observed: Observation, repair: Repair) -> Iterator[Remedy]:
-    """Yield each reason why the repair's edits or restarts are unsafe. Only freeing space needs neither."""
+    """Yield each reason why the repair's edits or restarts are unsafe. A repair that only frees space has none."""
     if repair.space and not (repair.begins_with_restarts or repair.suspended_earlier):
         return
     stateful_set = observed.stateful_set

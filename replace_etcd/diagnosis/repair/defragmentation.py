@@ -28,14 +28,14 @@ QUICKLY_FREED = 256 * MEBIBYTE
 
 
 def bytes_to_copy(*members: MemberStatus) -> int:
-    """Return the bytes in use. The members have the same keys, but an idle member reports a compaction late."""
+    """Return the least bytes in use. The members have the same keys, but an idle member reports a compaction late."""
     return min(status.db_size_in_use or status.db_size for status in members)
 
 
 def frees_little(status: MemberStatus, quota: int) -> bool:
-    """Whether a defragmentation is needless. A few pages count if the database is no longer full without them.
+    """Whether a defragmentation would free too little. Even a little counts if the database is then no longer full.
 
-    etcd 3.4 reports the pages that a compaction has freed only after the next write, which the alarm prevents.
+    Always false for etcd 3.4, which reports freed pages only after the next write. The alarm prevents that write.
     """
     if status.version.startswith("3.4."):
         return False

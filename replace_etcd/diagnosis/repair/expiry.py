@@ -53,9 +53,10 @@ def expired_certificates(incident: ObservedIncident) -> tuple[str, Remedy] | Non
 
 
 def repair_of_authority(observed: Observation, findings: Mapping[str, Finding]) -> Repair | None:
-    """A running etcd trusts the authority that it has read at its start, and turns away the members that began later.
+    """Return the restart, all at once, of the members that have started before the certificate authority changed.
 
-    No restart can be taken back here. So the files must prove that the members will accept each other.
+    etcd reads the authority only at its start. No restart can be rolled back, so `authority_since` is set only if the
+    files prove that the members will accept each other.
     """
     since = observed.certificates_in_pods.authority_since
     if since is None or all(each.cause is not Cause.CERTIFICATE for each in findings.values()):
@@ -77,7 +78,6 @@ def repair_of_authority(observed: Observation, findings: Mapping[str, Finding]) 
 
 
 def _complaint(member: MemberEvidence, finding: Finding) -> str:
-    """Return the finding about a member if it quotes an expired certificate; otherwise ""."""
     if member.answer is None or (member.status and member.status.leader_id != NOBODY):
         return ""
     is_expired = finding.cause is Cause.CERTIFICATE and says_expired(f"{finding.said} {member.answer.words}")
@@ -85,7 +85,7 @@ def _complaint(member: MemberEvidence, finding: Finding) -> str:
 
 
 def remedy_to_renew(observed: Observation, expired: list[CertificateFile]) -> Remedy:
-    """The commands change no Secret unless all its files exist, and put no private key on a command line."""
+    """Return how to renew the files. The commands change no Secret unless all its files exist, and show no key."""
     template = observed.stateful_set.template
     paths = dict.fromkeys(path for file in expired for path in _with_key(observed, file))
     sources = [secret_key_of(template, observed.container, path) for path in paths]

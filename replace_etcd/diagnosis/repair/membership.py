@@ -1,8 +1,8 @@
 """Recognises a membership that differs from the pods: members have left, or have no pod. No I/O.
 
-If most members have left, as by a preStop hook that removes them, the rest is no majority of the pods. But it is the
-whole member list: it has a quorum and serves every acknowledged write. To call that a lost quorum would send people to
-a restore, which loses writes.
+If most members have left, such as by a preStop hook that removes them, the others are no majority of the pods. But they
+are the whole member list, so they have a quorum and every acknowledged write. To call that a lost quorum would send
+people to a restore, which loses writes.
 """
 
 import re
@@ -110,7 +110,7 @@ def is_scaled_back_by_recovery(observed: Observation) -> bool:
 
 
 def after_pods_left(observed: Observation) -> tuple[str, Remedy]:
-    """Return the evidence and the remedy for members without a pod: their pods come back if their claims are left."""
+    """Return the evidence and the remedy for members without a pod: scale back if claims are left, else remove them."""
     members = observed.members_without_pod
     named = "; ".join(
         f"{'learner' if each.learner else 'member'} {each.id}"
@@ -140,7 +140,7 @@ def remedy_to_remove(observed: Observation, members: list[Member]) -> Remedy:
 
 
 def remedy_to_be_reachable(observed: Observation, listed: list[Member]) -> Remedy | None:
-    """Return what the only member needs before another can join, if it has kept etcd's default peer URL, localhost."""
+    """Return how to update the peer URL of an only member that has etcd's default, localhost, so others can join."""
     if not (pod := _pod_on_loopback(observed, listed)) or not observed.etcdctl:
         return None
     urls = ",".join(peer_urls_of(observed, pod, listed[0].name, []))
@@ -172,7 +172,7 @@ def repair_of_listener(observed: Observation) -> Repair | None:
 
 
 def _listens_on_loopback(container: Container) -> bool | None:
-    """None if that is not known."""
+    """Return None if the listening URLs are not known."""
     urls = etcd_options(container).get("listen-peer-urls") or DEFAULT_PEER_URL
     return None if urls is UNKNOWN else all(map(_is_loopback, urls.split(",")))
 

@@ -1,4 +1,4 @@
-"""Recognises a cluster whose members have never elected a leader, and says what keeps them from it. Does no I/O.
+"""Recognises a cluster whose members have never elected a leader, and finds what prevents the election. No I/O.
 
 Such a cluster has no quorum, but no data to restore either. Every member must show that it has no data, because these
 remedies would be wrong for a cluster that has some. `earlier_data.py` looks for data that the members do not see.
@@ -35,7 +35,7 @@ _HAS_SERVED = re.compile(r"elected leader|became leader|ready to serve client re
 
 
 def has_no_history(member: MemberEvidence) -> bool:
-    """Whether the evidence shows that the member holds nothing that a leader has sent."""
+    """Whether the member is known to have no data: by its volume, by the term of its votes, or by its last start."""
     if member.never_had_volume:
         return True
     log = member.logs.current
@@ -118,7 +118,7 @@ def repair_to_form(observed: Observation) -> Repair | None:
 
 
 def _probes_that_hold_back(observed: Observation) -> list[Edit]:
-    """No run can create the other pods instead, because only the controller creates their claims."""
+    """Return the edits that suspend the probes which hold back the other pods. A run cannot create their claims."""
     started = [each for each in observed.members if each.logs.current]
     is_waiting = any(has_failed_probes(each, observed.now) for each in started) or bool(
         started and probes.that_wait_for_quorum(observed.container)
@@ -135,7 +135,7 @@ def _probes_that_hold_back(observed: Observation) -> list[Edit]:
 
 
 def change_to_form(observed: Observation) -> Change | None:
-    """Return the change of the flag with which the members wait for a cluster that does not exist."""
+    """Return the change of the flag to `new`, if the members have `existing` and wait for a cluster to join."""
     has_started = any(each.logs.current or each.logs.previous for each in observed.members)
     if not has_started or etcd_options(observed.container).stated(FLAG.lstrip("-")) != "existing":
         return None

@@ -69,14 +69,14 @@ def _are_unready_for_good(observed: Observation) -> bool:
 
 
 def only_lacks_held_back_pods(observed: Observation, findings: Mapping[str, Finding]) -> bool:
-    """Whether the start of those pods is enough, for which a recovery lets the Service publish them for a while."""
+    """Whether it is enough to start the held-back pods. A recovery does that, and widens the Service meanwhile."""
     is_stuck = any(each.is_own_cause or observed.member(pod).is_in_back_off for pod, each in findings.items())
     needs_more = observed.has_majority or is_stuck or why_no_names(observed) or has_option(observed)
     return bool(pods_held_back(observed)) and not needs_more
 
 
 def repair_of_names(observed: Observation, findings: Mapping[str, Finding]) -> Repair | None:
-    """Return the correction, with the pods that are stuck; None if the correction alone helps."""
+    """Return the repair that corrects the Service and restarts stuck pods; None if the correction alone is enough."""
     if not why_unresolved(observed, findings) or only_lacks_held_back_pods(observed, findings):
         return None
     idle = [
@@ -100,7 +100,7 @@ def repair_of_names(observed: Observation, findings: Mapping[str, Finding]) -> R
 
 
 def is_turned_away(member: MemberEvidence, observed: Observation) -> bool:
-    """With TLS, etcd closes a peer's connection unless a name in the certificate has the peer's address."""
+    """Whether peers close the member's connections. With TLS they do unless a certificate's name resolves to it."""
     errors = peer_errors(member.logs.current) or peer_errors(member.logs.previous)
     return _has_peer_tls(observed) and any(words in each for each in errors for words in CLOSED_BY_PEER)
 
