@@ -62,7 +62,7 @@ async def try_other_accesses(
 
     A server certificate may name only the pod, etcd may listen only on the pod's address, and the image may lack `env`.
     Options at which the members deny their status do reach the members, so only other identities are tried then.
-    Without `after_silence`, a member that was asked and has not answered ends the search.
+    Without `after_silence`, nothing else is tried if the requests have only timed out.
     """
     running = {each.name: each.answer for each in asked.members if each.answer and each.is_running}
     is_silence = all(
@@ -90,10 +90,10 @@ async def try_other_accesses(
                 break
             search.failed_with(answer.words for answer in found.silent.values())
         else:
-            # A refusal of the variables says more than the missing `env`. Silence does not: they may name no member.
+            # Keep an error about the variables, or a timeout that they may cause: each says more than a missing `env`.
             signs = OF_VARIABLES if after_silence else (*OF_VARIABLES, "deadline exceeded")
-            telling = {pod: each for pod, each in found.silent.items() if any(s in each.words for s in signs)}
-            return asked.with_answers(ClusterHealth({}, telling))
+            errors = {pod: each for pod, each in found.silent.items() if any(s in each.words for s in signs)}
+            return asked.with_answers(ClusterHealth({}, errors))
     for access in [] if asked.statuses else other_identities(asked, tools.settings):
         if (found := await ask(access, asked.health.denied)).statuses:
             return replace(asked.with_answers(found), etcdctl=access)
@@ -125,17 +125,16 @@ def other_identities(observed: Observation, settings: Settings) -> list[EtcdctlA
 
 
 def client_secrets(observed: Observation, settings: Settings) -> tuple[dict[str, str], str]:
-    """Return the Secrets that a client Pod may mount, and the default: the only one of the settings, or the product's.
+    """Return the Secrets that a client Pod may mount, and the default: the settings' only Secret, else the product's.
 
-    Each Secret has the key of root's password, or "" if it has root's certificate. The permission to start a run must
-    not allow mounting an arbitrary Secret, so a request can only choose among these.
+    Each Secret maps to the key of root's password, or to "" if it has root's certificate. The permission to start a run
+    must not allow mounting an arbitrary Secret, so a request can only choose among these.
     """
-    of_product = client_secret(observed.stateful_set, observed.container)
-    if (
-        not of_product and observed.etcdctl and not observed.etcdctl.logs_in_as_root
-    ):  # an image without a shell
-        of_product = secret_with_password(observed.stateful_set.template, observed.container)
-    entries = [of_product, *settings.client_secrets]
+    product_secret = client_secret(observed.stateful_set, observed.container)
+    # An image without a shell cannot pass root's password to `etcdctl`.
+    if not product_secret and observed.etcdctl and not observed.etcdctl.logs_in_as_root:
+        product_secret = secret_with_password(observed.stateful_set.template, observed.container)
+    entries = [product_secret, *settings.client_secrets]
     named = [entry.replace("{stateful_set}", observed.name).partition("/")[::2] for entry in entries]
     return {name: key for name, key in named if name}, named[1 if len(named) == 2 else 0][0]
 
@@ -184,13 +183,13 @@ def other_accesses(
         bare = [each for access in found if not (each := without_env(access, container, seen)).clear]
         if NO_SHELL in said:
             return bare
-        # Variables for the TLS files cost nothing. Those for endpoint and timeouts are used only without a shell.
+        # `etcdctl` may keep the variables for the TLS files. If there are others, a shell has to unset them.
         with_files = [each for each in bare if set(each.already_set) <= set(DOCUMENTED)]
         return [*with_files, *(each.model_copy(update={"by_shell": True}) for each in cleared)]
     if seen or NO_SHELL in said:
         return cleared
     first, *others = found
-    # "x509" means that the client rejected the server's certificate. A server that rejects the client's disconnects.
+    # "x509" means that the server's certificate was rejected, so try another endpoint; else another certificate.
     other_endpoint_first = "x509" in said
     return sorted(others, key=lambda access: (access.cert == first.cert) is not other_endpoint_first)
 

@@ -28,7 +28,7 @@ _PERIODS = re.compile(r"^nr_periods ([1-9]\d*)\nnr_throttled (\d+)", re.MULTILIN
 async def with_container_files(
     cluster: AdminCluster, namespace: str, member: MemberEvidence
 ) -> MemberEvidence:
-    """Add what the files show. Without them, as in an image without `cat`, the diagnosis names neither cause."""
+    """Add the cluster's domain and the throttling. If a file cannot be read, the diagnosis does not name its cause."""
 
     async def search(pattern: re.Pattern[str], *paths: str) -> re.Match[str] | None:
         run = partial(
@@ -49,7 +49,7 @@ async def with_container_files(
     may_be_throttled = member.cpu_limit and len(_SLOW_REQUEST.findall(member.logs.current)) >= FEWEST_WARNINGS
     if may_be_throttled and (periods := await search(_PERIODS, *CPU_STATISTICS)):
         share = int(periods[2]) / int(periods[1])
-        # The counters begin at the container's start, so days of uptime hide a throttled hour.
+        # The counters begin at the container's start, so a long uptime hides recent throttling. Take a second sample.
         if 0 < share < THROTTLED:
             await asyncio.sleep(SAMPLE_SECONDS)
             if later := await search(_PERIODS, *CPU_STATISTICS):

@@ -111,7 +111,7 @@ class Scripts:
     recovery_marker: Text
     """Only read if the start scripts would act on this file."""
     hooks: dict[str, Text]
-    """By the JSON pointer of its `lifecycle`, what each preStop hook runs, with each script's text for its path."""
+    """What each preStop hook runs, with each script's text in place of its path; by the pointer of its `lifecycle`."""
 
 
 async def observe_scripts(tools: Toolbox, observed: Observation, pods: Collection[str]) -> Scripts:
@@ -168,7 +168,6 @@ async def has_known_scripts(tools: Toolbox, observed: Observation, pods: Iterabl
 
 
 def _without_shell(words: list[str]) -> str:
-    """Return what a command runs, without a leading `sh -c`."""
     if words and posixpath.basename(words[0]) in SHELLS:
         words = [word for word in words[1:] if not word.startswith("-")]
     return " ".join(without_comments(word) for word in words)
@@ -184,7 +183,7 @@ async def read_pod_needs(tools: Toolbox, observed: Observation) -> tuple[list[Re
         return [], False
     container, cluster, policies, has_tools = observed.container, tools.cluster, list[Resource](), False
     running = [each.name for each in observed.members if each.pod and each.is_running]
-    # A variable that the image itself sets would be set in our Pods, too.
+    # If the image itself sets a variable that `etcdctl` must not have, the image is of no use for our Pods.
     cleared = set(observed.etcdctl.clear if observed.etcdctl else ()) - set(in_template(container))
     with suppress(ClusterError):
         if await cluster.permitted("list", NETWORK_POLICY.group, NETWORK_POLICY.plural, observed.namespace):
@@ -237,7 +236,7 @@ async def read_certificates(cluster: AdminCluster, observed: Observation) -> Obs
     running = [member.name for member in observed.members if member.is_running]
     answers, files = await gather(*(read(pod, *paths) for pod in running)), []
     for pod, (own, _) in zip(running, answers, strict=True):
-        # The output of one `cat` does not show where a file ends.
+        # One `cat` does not show where a file ends, so each file is read again if some certificate has expired.
         for path in paths if any(one.not_after <= now_of(cluster) for one in own) else ():
             if found := (await read(pod, path))[0]:
                 decisive = max(found, key=lambda one: one.not_after) if path in authorities else found[0]

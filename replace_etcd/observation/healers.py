@@ -12,26 +12,26 @@ from replace_etcd.steps.toolbox import Toolbox
 
 
 async def read_healers(tools: Toolbox, stateful_set: StatefulSet) -> list[Healer]:
-    """Return the healers in the order in which to pause them: a parent would end the pause of its child."""
+    """Return the healers in the order in which to pause them. Parents come first: they would end a child's pause."""
     healers = healers_of(stateful_set)
     kind: Kind[Resource] = STATEFUL_SET
-    found: Resource = stateful_set
-    while parent := await _application_of(tools.cluster, kind, found):
+    child: Resource = stateful_set
+    while parent := await _application_of(tools.cluster, kind, child):
         state = state_of(parent)
         read = Healer(name=f"{ARGO_CD}'s Application {state.namespace}/{state.name}", application=state)
         healers = [healer for healer in healers if healer.name != ARGO_CD]
         if any(healer.name == read.name for healer in healers):  # an Application may apply itself
             break
-        # Every Application has marks of Argo CD, also without a parent.
+        # Argo CD marks every Application, so such a mark counts only if another Application tracks this one.
         above = [healer for healer in healers_of(parent) if healer.name != ARGO_CD or tracked_by(parent)]
-        healers, kind, found = [*above, read, *healers], APPLICATION, parent
+        healers, kind, child = [*above, read, *healers], APPLICATION, parent
     return healers
 
 
 async def _application_of(
     cluster: AdminCluster, kind: Kind[Resource], found: Resource
 ) -> ArgoApplication | None:
-    """None without the permission, or if Argo CD runs in another cluster. No mark names Argo CD's own namespace."""
+    """Return the Application that applies the object; None without the permission, or if it is in another cluster."""
     namespace, _, name = tracked_by(found).rpartition("/")
     if name in ("", UNKNOWN):
         return None

@@ -47,7 +47,7 @@ class Kept:
 
 
 async def find_kept_data(tools: Toolbox, observed: Observation, member: MemberEvidence) -> Kept:
-    """Return what is kept on the member's volume. One exec, or without a shell a few."""
+    """Return the kept data on the member's volume. That takes one exec, or a few if the image has no shell."""
     if member.pod is None or not member.is_running or (member.node and not member.node.is_ready):
         return Kept(why_incomplete="the container does not run")
 
@@ -88,13 +88,13 @@ def _beside_the_data(observed: Observation, member: MemberEvidence) -> tuple[str
 
 @dataclass(frozen=True)
 class _Prober:
-    """Asks etcd's programs to read a directory as a file. They fail before they connect, and say why."""
+    """Tests for a directory without a shell: etcd's programs fail to read it as a file, and their error says why."""
 
     execute: Callable[..., Awaitable[CommandResult | None]]
     beside: str
 
     async def has_directory(self, name: str) -> bool:
-        """`etcdctl` rejects the flag if ETCDCTL_CACERT is set, and some images have no `etcdutl`."""
+        """Two programs are tried: `etcdctl` rejects the flag if ETCDCTL_CACERT is set, and `etcdutl` may be missing."""
         path = f"{self.beside}/{name}"
         for command in (
             ("etcdctl", f"--cacert={path}", "alarm", "list"),
@@ -110,14 +110,14 @@ class _Prober:
 
 
 async def _probe(prober: _Prober, observed: Observation, member: MemberEvidence) -> Kept:
-    """Try the names that can be known: of the first member's data, of the link to the last history, of a recovery."""
+    """Try the predictable names: the first member's data and history, the link to the last history, a recovery."""
     recovery = recoveries_of(member.name)
     first_id = _first_id(observed, member)
 
     def at_least(*paths: str) -> Kept:
         return Kept([KeptDirectory(pod=member.name, path=path) for path in paths], NO_SHELL)
 
-    # A first member was never replaced, but a recovery may have been undone.
+    # A member with its first ID was never replaced, so only a recovery that was undone can have kept data.
     if member.status and member.status.member_id == first_id:
         return at_least(recovery) if await prober.has_directory(recovery) else Kept()
     first = f"{OLD_DATA}{first_id}"

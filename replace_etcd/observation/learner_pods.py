@@ -31,7 +31,7 @@ async def with_learner_pods(tools: Toolbox, observed: Observation) -> Observatio
 
 
 async def _has_recovery(tools: Toolbox, observed: Observation) -> bool:
-    """A recovery that is past its plan keeps pods stopped, too, and tracks their members itself."""
+    """Whether a recovery is past its examination. The stopped pods are then that recovery's, and are not marked."""
     name = tools.settings.record.removesuffix(RECORD_SUFFIX) + RECORD_SUFFIX
     record = await if_permitted(tools.cluster.get(CONFIG_MAP, name, observed.namespace))
     try:

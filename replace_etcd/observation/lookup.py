@@ -70,7 +70,7 @@ async def find_stateful_set(
 
 
 async def find_requested(tools: Toolbox, request: ReplacementRequest, begun: str | None) -> FoundEtcd:
-    """Find the request's StatefulSet, unless another one has the unfinished replacement `begun`."""
+    """Find the request's StatefulSet. If that is not `begun`, which has an unfinished replacement, return none."""
     namespace, replica = request.user_cluster, request.failed_replica
     named = request.stateful_set or (None if replica else begun)
     found = await find_stateful_set(tools, namespace, named=named, replica=replica)

@@ -132,8 +132,8 @@ async def find_budget(tools: Toolbox, stateful_set: StatefulSet) -> DisruptionBu
         pods = await tools.cluster.find(POD, namespace, labels=selector, at_most=at_most)
         return any(_selects(budget, pod.labels) and not owned_pods([pod], stateful_set) for pod in pods)
 
-    of_etcd = [budget for budget in budgets if _selects(budget, labels)]
-    found = [budget for budget in of_etcd if await if_permitted(selects_others(budget)) is False]
+    selecting = [budget for budget in budgets if _selects(budget, labels)]
+    found = [budget for budget in selecting if await if_permitted(selects_others(budget)) is False]
     return found[0] if len(found) == 1 else None
 
 
@@ -143,7 +143,7 @@ def _selects(budget: DisruptionBudget, labels: dict[str, str]) -> bool:
 
 
 async def secrets_with_prefix(tools: Toolbox, namespace: str, pod: Pod, prefix: str) -> list[str] | None:
-    """Return the names of such Secrets that the pod mounts, or else of all; None if Secrets may not be listed."""
+    """Return the Secrets with this prefix that the pod mounts, or else all such; None if they may not be listed."""
     mounted = [volume.secret.name for volume in pod.volumes if volume.secret]
     if names := [name for name in mounted if name.startswith(prefix)]:
         return names

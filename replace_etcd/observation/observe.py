@@ -69,7 +69,7 @@ HURRIED = replace(BRIEFLY, comparison=10.0)
 
 
 def while_quorum_is_uncertain(observed: Observation, limits: WaitLimits) -> float:
-    """An election is not a lost quorum, and a member follows its dead leader until the election timeout.
+    """Return how long to keep asking. An election is no lost quorum, and a dead leader is followed until a timeout.
 
     A member in a crash loop may seem to run just when it is asked. It counts as possibly healthy until a later query
     shows that its container has ended.
@@ -105,9 +105,8 @@ async def observe(
     """Return the etcd as it is now. `NotSent` if this worker's rate limit has kept a member from being asked.
 
     `patience` says for how many seconds since the first query the observation may still change by itself. `as_root` is
-    called once if a member denies its status, to provide a client Pod or the refusal. A survey of many clusters asks
-    `only` some members, once, and reads nothing about the others: an exec takes CPU from a member, and a hash reads its
-    database.
+    called once if a member denies its status, and returns a client Pod or a refusal. With `only`, just these members
+    are asked, and only once. A survey uses that, because an exec takes CPU, and a hash reads the whole database.
     """
     cluster = tools.cluster
     access = objects.etcdctl or accesses(objects.container, tools.settings, objects.namespace)[0]
@@ -314,7 +313,7 @@ async def _ask_majority(
 async def _compare(
     etcd: EtcdClient, observed: Observation, statuses: dict[str, MemberStatus]
 ) -> CommandOutcome[DataComparison]:
-    """Only root may read a hash. The identity that has sufficed for a status may not be the pod's best."""
+    """Compare the members' data. Only root may read a hash, so after a denial the pod's other identities are tried."""
     place = ReachedBy.of(observed)
     compared = await answer_of(partial(compare_data, etcd, place, statuses))
     is_denied = denial_in(compared.value.why_incomplete) if compared.value else compared.is_denied

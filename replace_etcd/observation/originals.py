@@ -32,7 +32,7 @@ class PodName(NamedTuple):
 
 
 async def with_originals(etcd: EtcdClient, observed: Observation, seconds: float) -> Observation:
-    """Add the other pods at whose names the members that follow a leader are listed."""
+    """Add the pods outside the StatefulSet that have the peer URLs of the members which follow a leader."""
     members = observed.majority.members or await _listed_by_any(etcd, observed, seconds)
     if len(members) < 2:  # a single member dials nobody
         return observed
@@ -49,9 +49,9 @@ async def with_originals(etcd: EtcdClient, observed: Observation, seconds: float
 async def originals_at(
     cluster: AdminCluster, urls: Iterable[str], *, namespace: str, own_pods: Collection[str]
 ) -> list[Original]:
-    """Return the pods that have, or may have, the names in these peer URLs; none if a URL names an own pod.
+    """Return the pods that these peer URLs name, or may name; none if any URL names one of `own_pods`.
 
-    A name that no pod has is an alias, or leads nowhere.
+    A name that no pod has is ignored: it is an alias, or does not resolve.
     """
     names = {url: name for url in urls if (name := _pod_name_in(url, namespace))}
     if any(name.namespace == namespace and name.pod in own_pods for name in names.values()):
@@ -85,7 +85,7 @@ def _answers_to(pod: Pod, name: PodName) -> bool:
 
 
 async def _listed_by_any(etcd: EtcdClient, observed: Observation, seconds: float) -> list[Member]:
-    """Return any member list if the majority has given none. The answer to a copy's read may go to its original."""
+    """Ask every member for the list if the first read has failed, as when a copy's answer goes to its original."""
     if observed.majority.why_no_members is None or denial_in(str(observed.majority.why_no_members)):
         return []
     place = ReachedBy.of(observed)

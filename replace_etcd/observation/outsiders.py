@@ -16,7 +16,7 @@ MAJORITY = "the majority"
 
 
 async def with_comparisons(etcd: EtcdClient, observed: Observation) -> Observation:
-    """Add the comparison to each such member. A cluster without such a member costs no request."""
+    """Add the comparison to each member that answers outside the majority. Without one, no request is sent."""
 
     async def completed(member: MemberEvidence) -> MemberEvidence:
         if member.status is None or member.name in observed.following:

@@ -67,7 +67,7 @@ class Succession:
 
     @property
     def leaving(self) -> list[Pod]:
-        """The pods that make room for the own pod."""
+        """The pods that are deleted to make room for the successor."""
         return [*filter(None, [self.learner, self.current])]
 
     @property
@@ -107,7 +107,7 @@ async def observe_succession(
 ) -> Succession:
     """Read what the pod `own` needs on the member's node; if it `may_move` or has no node, also on other nodes.
 
-    The pods of other namespaces matter only if it needs more of its node. `selectors` select further pods.
+    The pods of other namespaces are read only if `own` requests more than the present pod. `selectors` add pods.
     """
     cluster, namespace = tools.cluster, target.user_cluster
     current, learner = await read_present_pods(tools, target, own.name)

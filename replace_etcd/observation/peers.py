@@ -1,9 +1,9 @@
 """Tries whether a running member that does not serve can connect to its peers, and a serving peer to that member.
 
-A log shows only that a connection has failed, at some time and to the address in the member list. `etcdctl` asks for
-the status at the URL that the peer advertises now. Whether anything answers that request does not matter: the error
-tells a name, a connection and TLS apart. A silent DNS and dropped packets both end in a timeout, so an attempt that has
-led nowhere is repeated at the pod's IP address.
+A log shows only that a connection has failed, at some time and to the address in the member list. So `etcdctl` asks for
+the status at the URL that the peer advertises now. The answer does not matter: the error shows whether the name, the
+connection or TLS has failed. A silent DNS and dropped packets both end in a timeout, so after a timeout or a failed
+lookup the attempt is repeated at the pod's IP address.
 """
 
 from dataclasses import replace
@@ -54,9 +54,9 @@ A peer that rejects the caller's certificate often just closes the connection. S
 
 
 async def try_peers(etcd: EtcdClient, asked: Observation, *, is_thorough: bool = True) -> list[PeerTrial]:
-    """Return the trials that had a result. Variables that cannot be unset would send `etcdctl` to another endpoint.
+    """Return the trials that had a result; none if variables that cannot be unset would redirect `etcdctl`.
 
-    Without `is_thorough`, as for a step that polls, nothing is tried from a member that does not complain.
+    Without `is_thorough`, as for a step that polls, nothing is tried from a member whose log has no complaint.
     """
     running = [each for each in asked.members if each.is_running and not each.is_kept_stopped]
     outside = [each for each in running if each.name not in asked.following and not each.denies_status]
@@ -80,15 +80,15 @@ async def try_peers(etcd: EtcdClient, asked: Observation, *, is_thorough: bool =
 
 
 async def _is_silent(cluster: AdminCluster, namespace: str, member: MemberEvidence) -> bool:
-    """A member that is opening its data needs no network yet, but all the CPU and memory of its container."""
+    """A member that is opening its data is left alone: it needs no network yet, but all its CPU and memory."""
     return member.has_timed_out and not await is_opening_its_data(cluster, namespace, member)
 
 
 async def with_trials_of_stopped(etcd: EtcdClient, observed: Observation) -> Observation:
     """Add the missing trials of each pod whose container ends before etcd has looked at its data.
 
-    Nothing runs in a container during its back-off. But a pod with a working network then refuses a connection.
-    A container that has ended during its own trials may be running again by now.
+    Nothing runs in a container during its back-off, so a serving member tries that pod: a working network then refuses
+    the connection. If the container runs again by now, the trial from that container is repeated, too.
     """
     access, trials = observed.etcdctl, observed.peer_trials
     if not observed.following or access is None or access.already_set:
@@ -148,7 +148,7 @@ def reach_of(said: str) -> Reach | None:
 
 def _as_peer(access: EtcdctlAccess, asked: Observation, pod: str) -> EtcdctlAccess:
     option = partial(asked.option_of, pod)
-    # etcd ignores the switch if it is given a certificate.
+    # etcd ignores --peer-auto-tls if it is given a certificate.
     has_auto_tls = etcd_options(asked.container).is_on("peer-auto-tls") and not option("peer-cert-file")
     update = {
         "cacert": option("peer-trusted-ca-file"),

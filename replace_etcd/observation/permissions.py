@@ -91,11 +91,11 @@ class HeadlessService:
     publishes_unready: bool | None = None
     """None if that is not known."""
     may_patch: bool = False
-    """Only asked if the Service publishes only Ready pods, as with products other than GKE on-prem."""
+    """Checked only if the Service publishes only Ready pods, as with products other than GKE on-prem."""
 
 
 async def observe_service(tools: Toolbox, namespace: str, name: str) -> HeadlessService:
-    """Return the Service. A change that an unfinished replacement has yet to restore does not count."""
+    """Return the Service. If an unfinished replacement has widened it, it counts as not widened."""
     if not await tools.cluster.permitted("get", "", SERVICE.plural, namespace, name=name):
         return HeadlessService(name)
     found = await tools.cluster.get(SERVICE, name, namespace)

@@ -31,13 +31,13 @@ class PlannedObjects:
     budget: Fact[DisruptionBudget] = None
     pods: list[Pod] | FailedRead = field(default_factory=list)
     stop: str | FailedRead | None = None
-    """The reason of the fleet-wide stop, which a replacement whose member is already removed does not obey."""
+    """The reason of the fleet-wide stop. It is not read once the member is removed, because the run then goes on."""
     volume: Fact[PersistentVolume] = None
     volume_name: str = ""
 
 
 async def read_kept_budget(tools: Toolbox, target: ReplacementTarget) -> DisruptionBudget | None:
-    """Return the PDB of a target that relies on its PDB as it is."""
+    """Return the target's PodDisruptionBudget, for a run that relies on that budget without changing it."""
     return await tools.cluster.get(PDB, target.pdb, target.user_cluster)
 
 
@@ -47,9 +47,9 @@ async def read_trial_claim(tools: Toolbox, target: ReplacementTarget) -> Claim |
 
 
 async def with_own_volume(tools: Toolbox, other: ReplacementTarget) -> ReplacementTarget:
-    """Complete the target of a further failed member, which has the first member's node and volume until its turn.
+    """Return the target of a further failed member with that member's own node and volume.
 
-    Raises `NotFound` if its pod does not show them.
+    The plan gives every failed member the node and the volume of the first. `NotFound` if the pod is not on a node.
     """
     objects = await read_objects(tools, await read_stateful_set(tools, other))
     pod = objects.pods.get(other.replica)
@@ -65,7 +65,7 @@ async def with_own_volume(tools: Toolbox, other: ReplacementTarget) -> Replaceme
     }
     if isinstance(volume := location.volume, ClaimedVolume):
         claim = await _existing(tools, CLAIM, volume.name, other.user_cluster)
-        # The stopped pod has ended, so it no longer has a ReadWriteOncePod claim to itself.
+        # The stopped pod has ended, so another pod may mount its claim, even if that is ReadWriteOncePod.
         fields |= {"claim": volume.name, "claim_uid": claim.uid, "claim_is_exclusive": False}
     else:
         fields |= {"pod_volume": volume, "node_uid": (await _existing(tools, NODE, node)).uid}

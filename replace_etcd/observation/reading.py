@@ -1,4 +1,4 @@
-"""How the observations read: an error becomes a value, and a preflight requests each list only once."""
+"""Helpers for reads: they turn an error into a value, and let a preflight request each list only once."""
 
 from collections.abc import Awaitable
 from typing import Any, cast

@@ -98,7 +98,7 @@ async def with_sidecar_logs(cluster: AdminCluster, namespace: str, member: Membe
 async def recent_log(
     cluster: AdminCluster, namespace: str, member: MemberEvidence, seconds: int = RECENTLY.seconds
 ) -> Logs:
-    """Return the end of a running member's log. Only the log shows a slow disk."""
+    """Return the last `seconds` of a running member's log."""
     read = partial(cluster.read_log, namespace, member.runs_in, member.container, lines=TAIL_LINES)
     log = await _log(partial(read, since_seconds=seconds))
     return Logs(log.value or "", unread=log.words, is_forbidden=isinstance(log.error, Forbidden))
@@ -196,7 +196,7 @@ async def with_unused_volumes(cluster: AdminCluster, observed: Observation) -> O
 async def _with_causes_of_unbound_claims(
     cluster: AdminCluster, namespace: str, member: MemberEvidence
 ) -> MemberEvidence:
-    """The scheduler only says that a claim is unbound. The claim's own Events say why."""
+    """Add the Events of unbound claims, and the StorageClasses. The scheduler only says that a claim is unbound."""
     unbound = [claim for claim in member.claims if not claim.volume_name]
     if not (unbound and member.pod) or member.pod.node_name:
         return member
@@ -255,6 +255,7 @@ async def _logs(cluster: AdminCluster, namespace: str, member: MemberEvidence) -
     is_forbidden = bool(unread) and isinstance(current.error, Forbidden)
     unread = unread or ("" if member.unfinished_init_container else _written_elsewhere(member))
     logs = Logs(current.value or "", previous.value or "", recent.value or "", unread, is_forbidden)
+    # Without `lines`, the beginning of the log is read.
     first = await _log(partial(read, lines=None), wanted=logs.current.count("\n") >= TAIL_LINES)
     part_unread = (recent.words or first.words or previous.words) if status.is_running else ""
     logs = replace(logs, beginning=first.value or "", part_unread=part_unread)

@@ -75,10 +75,10 @@ for process in "$1"/[0-9]*; do
 done 2>/dev/null
 exit 0
 """
-"""Prints each etcd of this container, with nothing but the options in `KEPT`. Its argument is `/proc`.
+"""Prints the arguments, variables and directory of each etcd in this container. Its argument is `/proc`.
 
-A pod may share its processes, so the first mount shows which of them belong to this container. Some images have bash,
-and no other program.
+Each line is a keyword and a value, such as `argument --name=etcd-0`. Only options in `KEPT` are shown. A pod may share
+its processes, so the first mount shows which of them belong to this container. Some images have bash, but no `tr`.
 """
 READ_FILE = 'while IFS= read -r line || [ -n "$line" ]; do printf "%s\\n" "$line"; done <"$1"'
 
@@ -116,16 +116,16 @@ async def with_starts(
 
 
 async def ask_etcd(cluster: AdminCluster, pod: Pod, container: str) -> EtcdOptions:
-    """Return what the process shows, and for the rest what the log shows."""
-    of_process = (
+    """Return the options that etcd's process shows, completed from its log."""
+    from_process = (
         await _of_process(cluster, pod, container) if pod.container(container).is_running else EtcdOptions()
     )
-    if of_process.values.keys() == KEPT:
-        return of_process
-    of_log = await _of_log(cluster, pod, container)
-    values = {**of_log.values, **of_process.values}
+    if from_process.values.keys() == KEPT:
+        return from_process
+    from_log = await _of_log(cluster, pod, container)
+    values = {**from_log.values, **from_process.values}
     return EtcdOptions(
-        Source.LOG if of_log.values else of_process.source, values, of_process.working_directory
+        Source.LOG if from_log.values else from_process.source, values, from_process.working_directory
     )
 
 
@@ -175,13 +175,13 @@ def _servers(output: str) -> list[dict[str, list[str]]]:
 
 
 def _is_server(words: list[str]) -> bool:
-    """A script called `etcd` has its shell as the first word, and `etcd gateway` is no member."""
+    """Whether the command line is a server's, and not that of `etcd gateway` or of a shell script called `etcd`."""
     is_etcd = bool(words) and posixpath.basename(words[0]).startswith("etcd")
     return is_etcd and all(word.startswith("-") for word in words[1:2])
 
 
 async def _of_log(cluster: AdminCluster, pod: Pod, container: str) -> EtcdOptions:
-    """The script of a container that has just restarted may not have reached etcd, so the previous log counts too."""
+    """The previous log counts too, because the script of a restarted container may not have reached etcd yet."""
     status = pod.container(container)
     has_log = status.is_running or status.has_terminated or status.has_previous_state
     runs = {False: has_log, True: status.has_previous_state}

@@ -92,9 +92,8 @@ async def observe_surroundings(
     for name in set(stateful_set.template.claim_names) - set(claims):
         claims |= {name: claim} if (claim := await cluster.get(CLAIM, name, namespace)) else {}
     volumes = {volume.name: volume for volume in member.volumes.values()}
-    if (
-        nodes is not None and not own_node
-    ):  # the nodes of the survivors do not show whether the volume has others
+    # The nodes of the survivors do not show whether other nodes can use the volume.
+    if nodes is not None and not own_node:
         nodes = merged(nodes, await nodes_around(cluster, [], volumes.values()))
     node = node_name_of(member, nodes or [], last_node)
     if nodes is not None and node not in hosts:
@@ -148,7 +147,7 @@ class NewStorage:
     binding: Binding
     storage_class: StorageClass | None
     assumed_class: str | None
-    """The old claim's class, if the next claim names none: it then gets the default class, as the old claim did."""
+    """The old claim's class, if the next claim names none. Both claims are assumed to get the default class."""
     earlier: dict[str, VolumeDemand]
     """By namespace, the demands of other replacements that have precedence."""
 

@@ -1,4 +1,4 @@
-"""Asks the survivors what the observation of their etcd has not settled."""
+"""Asks the survivors for the alarms, the users and a comparison of their data, unless the observation has those."""
 
 from replace_etcd.etcd.client import EtcdClient
 from replace_etcd.etcd.etcdctl import USER_LIST, Alarm

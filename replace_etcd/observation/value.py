@@ -1,4 +1,4 @@
-"""An etcd as it was observed at one moment: the one value that the commands, the checks and the remedies read.
+"""Defines `Observation`: an etcd at one moment, as the commands, the checks and the remedies read it.
 
 `observe.py` makes the value, and nothing changes it. A step that needs newer facts observes again.
 
@@ -73,7 +73,7 @@ class FailedRead(Unread):
 
 
 def known(fact: T | FailedRead) -> T:
-    """Return the fact, or raise the error of its read in the check that needs the fact."""
+    """Return the fact, or raise the error of its read. So a read fails only the check that needs its result."""
     if isinstance(fact, FailedRead):
         raise fact.error
     return fact
@@ -107,7 +107,7 @@ class Logs:
     is_forbidden: bool = False
     """Whether the worker lacks the permission to read the log."""
     hidden: str = ""
-    """The log of an etcd that a start script has tried, and whose output it has sent to a file."""
+    """The log of an etcd that a start script has started with its output in a file."""
     beginning: str = ""
     """The first lines, with the member list. They are read only if later lines have pushed them out of `current`."""
     hidden_unread: str = ""
@@ -123,7 +123,7 @@ class Compared:
     comparison: Comparison
     own: str = ""
     majority: str = ""
-    """With `own`, both sides as a person needs them for a decision; empty if there is nothing to decide."""
+    """`own` and `majority` describe both sides for a person's decision; empty if there is nothing to decide."""
 
 
 NOT_ROUTED = (
@@ -336,7 +336,7 @@ class MajorityView:
 
 @dataclass(frozen=True)
 class Original:
-    """A pod outside the StatefulSet, at whose name one of the StatefulSet's own members is listed."""
+    """A pod outside the StatefulSet that has the peer URL of one of our members, which may then be its copy."""
 
     url: str
     namespace: str
@@ -368,7 +368,7 @@ class CertificatesInPods:
     found: list[Certificate] = field(default_factory=list)
     errors: list[str] = field(default_factory=list)
     authority_since: datetime | None = None
-    """When the newest authority began, if all pods have the same files, and their authorities issue the rest."""
+    """When the newest authority became valid; None unless all pods have the same files, with matching issuers."""
 
 
 @dataclass(frozen=True)
@@ -392,7 +392,7 @@ class Observation:
     hooks: dict[str, str | FailedRead] = field(default_factory=dict)
     """By the JSON pointer of its `lifecycle`, what each preStop hook runs. A survey reads none."""
     own_hooks: dict[str, str | FailedRead] = field(default_factory=dict)
-    """The same for the `hooks_outside_template`, by `POD/CONTAINER`."""
+    """What each of the `hooks_outside_template` runs, by `POD/CONTAINER`."""
     service: Service | Unread | None = NOT_NEEDED
     """The headless Service; None if it does not exist."""
     revisions: list[ControllerRevision] = field(default_factory=list)
@@ -406,7 +406,7 @@ class Observation:
     """How to continue the recovery that has locked this etcd."""
     unfinished_replacement: Record | None = None
     deletion: str = ""
-    """What is being deleted of this etcd. Known only with `unfinished_replacement`, and if a pod is kept stopped."""
+    """Which object of this etcd is being deleted. Read only with `unfinished_replacement`, for a stopped pod."""
     trial_client: TrialClient | None = None
     """The Pod that has repeated as root the commands that etcd denied."""
     why_no_trial_client: Check | None = None
@@ -486,7 +486,7 @@ class Observation:
     def is_led_from_outside(self) -> bool:
         """Whether members follow a leader that gave no status, or may be copies, whose statuses prove nothing.
 
-        A leader steps down when it loses its quorum.
+        A leader that gave no status still has its quorum, because it would step down otherwise.
         """
         if self.originals:
             return True
@@ -495,9 +495,10 @@ class Observation:
 
     @cached_property
     def voters(self) -> int:
-        """The size of the membership: as the members list it, else the replicas that have a pod or a member's claim.
+        """The number of voters in the member list; without that list, the number of replicas.
 
-        The list of a group does not count if as many members follow another leader: the group may have been wiped.
+        The list is ignored if as many members follow another leader, because its group may have been wiped. If no
+        member has a leader, former replicas with a claim count, too.
         """
         following = self.following
         listed = self.majority.members or []
@@ -519,9 +520,9 @@ class Observation:
 
     @property
     def claims_without_replica(self) -> dict[str, str]:
-        """By pod, the claims of former replicas, unless `--initial-cluster` lists the members without that pod.
+        """By pod, the claims of former replicas that are still members, as far as `--initial-cluster` shows.
 
-        An upgrade to fewer replicas also shortens that flag. A member without a leader then still looks for the pod.
+        An upgrade to fewer replicas shortens that flag. So a replica also counts if a leaderless member looks it up.
         """
         entries = etcd_options(self.container).stated("initial-cluster").split(",") if self.former else []
         is_computed = not all("=" in entry and "$" not in entry.partition("=")[0] for entry in entries)

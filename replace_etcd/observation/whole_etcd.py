@@ -1,4 +1,4 @@
-"""Reads the objects in which a cause of the whole etcd may lie: the headless Service, and what has changed."""
+"""Reads what may explain a failure of the whole etcd: the headless Service, the revisions, and recent changes."""
 
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
@@ -30,7 +30,7 @@ SOURCES: dict[str, Kind[Resource]] = {
 
 
 async def with_service_and_templates(cluster: AdminCluster, observed: Observation) -> Observation:
-    """Add these objects if they could explain a failure, or what an outdated pod lacks. Otherwise nothing is read."""
+    """Add the Service and the revisions, each only if it could explain a failure or if a pod is outdated."""
     failed = [each for each in observed.members if each.name not in observed.following]
     has_alarm = any(status.errors for status in observed.statuses.values())
     if has_alarm or not observed.has_majority or any(map(_may_lack_a_name, failed)):
@@ -68,7 +68,7 @@ async def revisions_of(
 
 
 def _without_templates(observed: Observation) -> Observation:
-    """The earlier templates are missed, unless every pod has the present template and a majority serves with it."""
+    """Note the revisions as unread, unless every pod has the present template and a majority serves with it."""
     if observed.has_majority and not any(
         has_other_revision(pod, observed.stateful_set) for pod in observed.pods.values()
     ):
@@ -113,7 +113,6 @@ def sources_of(stateful_set: StatefulSet) -> list[tuple[Kind[Resource], str]]:
 
 
 def _sources_in(value: object) -> Iterator[tuple[Kind[Resource], str]]:
-    """Yield each Secret and ConfigMap that a volume, a projection or a variable names."""
     if isinstance(value, list):
         for each in value:
             yield from _sources_in(each)
