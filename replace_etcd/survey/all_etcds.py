@@ -24,7 +24,7 @@ NO_NODES = "nodes may not be listed, so a dead one is noticed late: grant list o
 FEW_ETCDS = 10
 """Up to this many clusters, `diagnose` compares the data of each. That reads every database in full."""
 DIAGNOSE_SECONDS, SECONDS_FOR_EACH = 60.0, 0.05
-"""The time limit of `diagnose` for more clusters. It exceeds a survey's: a late answer helps more than none."""
+"""The time limit of `diagnose` above `FEW_ETCDS`. It exceeds a survey's, because a late answer is better than none."""
 
 
 @dataclass(frozen=True)
@@ -54,7 +54,7 @@ async def examine_all(
 ) -> AllEtcds:
     """Diagnose the clusters of a namespace, or of all. Without `trusts_ready`, Ready pods do not prove health.
 
-    `failed` has the resources that a `forgiving` client could not read, for which no permission is missing.
+    `failed` has the resources whose read has failed in a `forgiving` client. They are not reported as forbidden.
     In the namespaces of `suspects`, the members are asked even if all pods are Ready.
     """
     found, not_seen = await find_etcds(tools, namespace, describe)

@@ -148,7 +148,7 @@ async def _survey(tools: Toolbox, namespace: str | None, describe: Describe) -> 
 
 
 def _without_unchecked_advice(etcd: DiagnosedEtcd) -> DiagnosedEtcd:
-    """A repair may do harm without the pods, etcd's options or a run's record. A replacement checks these itself."""
+    """Withhold a repair, which may do harm if pods or ConfigMaps are unread. A replacement checks those itself."""
     action = etcd.diagnosis.next if etcd.diagnosis else None
     if etcd.next is None or (action and action.kind is ActionKind.REPLACE):
         return etcd
@@ -159,7 +159,7 @@ def _without_unchecked_advice(etcd: DiagnosedEtcd) -> DiagnosedEtcd:
 
 
 async def _stopped_without_etcd(tools: Toolbox, namespace: str) -> Remedy | None:
-    """A stopped pod outlives its StatefulSet."""
+    """Return the remedy for a stopped pod whose StatefulSet was deleted, if there is such a pod."""
     found = await if_permitted(find_unfinished(tools, namespace))
     if found is None:
         return None
@@ -228,7 +228,7 @@ def _diagnosed(
 
 
 def next_step(found: ExaminedEtcd) -> Remedy:
-    """Return the next action with a command. Before a restore, its evidence is saved."""
+    """Return the next action, with at least one command. Before a restore, it offers to save the evidence."""
     again = ours("diagnose", user_cluster=found.etcd.namespace)
     diagnosis = found.diagnosis
     if found.recovery:
@@ -290,7 +290,6 @@ def _member(member: SurveyedMember, status: MemberStatus | None, refusals: Seque
 
 
 async def _why_none(tools: Toolbox, namespace: str | None) -> str:
-    """Say that no etcd was found, and in which other namespaces there is one."""
     if namespace is None:
         return "no StatefulSet in this cluster runs etcd"
     none = f"no StatefulSet in namespace {namespace} runs etcd"

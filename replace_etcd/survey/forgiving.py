@@ -1,7 +1,7 @@
 """Lets `diagnose` continue after a read has failed, where a step would fail and be retried.
 
 An observation already does without an object that it may not read, and without a command that is refused. So a failed
-read is passed on as a refusal, and its real error is kept for the person.
+read is raised as `Forbidden`, and its real error is kept for the person.
 """
 
 from collections.abc import AsyncIterator, Iterator

@@ -12,18 +12,18 @@ from replace_etcd.runtime.gather import gather
 from replace_etcd.steps.toolbox import Toolbox
 
 NAMESPACES_AT_ONCE = 16
-NAMED = 10
+NAMED = 10  # how many namespaces a message names
 GRANT = "grant list on statefulsets"
 Describe = Callable[[Toolbox, StatefulSet, bool], Awaitable[HostedEtcd | None]]
-"""Describes the etcd of a StatefulSet, with any reason why a replacement would be refused.
+"""A function that describes the etcd in a StatefulSet, with any obstacle to a replacement; None if there is no etcd.
 
-The last argument says whether to ask a pod although the manifest shows no etcd.
+If its third argument is true, it also execs into a pod to look for an etcd that the manifest does not show.
 """
 
 
 @dataclass
 class Seen:
-    """The StatefulSets found, and the namespaces where only the configured StatefulSet, or none, could be read."""
+    """What was read. In the namespaces of `only_one` only the configured StatefulSet was readable, in `none` none."""
 
     stateful_sets: list[StatefulSet] = field(default_factory=list)
     only_one: list[str] = field(default_factory=list)

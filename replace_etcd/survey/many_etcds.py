@@ -113,7 +113,7 @@ class EtcdSurvey:
         trusts_ready: bool = True,
         is_alone: bool = False,
     ) -> ExaminedEtcd:
-        """Return the result of `read` with its evidence. Without `trusts_ready`, a member is asked in any case."""
+        """Return the result of `read` with its evidence. Without `trusts_ready`, a member is asked even if Ready."""
         names = stateful_set.pod_names
         pods = {name: pod for name in names if (pod := self._pods.pods.get((etcd.namespace, name)))}
         members = [SurveyedMember(pod=name, health=Health.UNKNOWN) for name in names]
@@ -208,7 +208,7 @@ class EtcdSurvey:
         return MemberEvidence(name, etcd.container, pod.pod, node=node)
 
     async def _asking(self, listed: Observation, also: Sequence[str] = ()) -> Observation:
-        """Ask the running members that are not Ready, and `also` these. After the deadline, the listing has to do."""
+        """Ask the running members that are not Ready, and `also` these. After the deadline, return the listing."""
         pods = {each.name: self._pods.pods.get((listed.namespace, each.name)) for each in listed.members}
         only = [
             name for name, pod in pods.items() if name in also or conclusions.can_be_asked(pod, self._nodes)
@@ -253,7 +253,7 @@ def _needs_examination(observed: Observation) -> bool:
 
 
 def _trusting_readiness(observed: Observation) -> Observation:
-    """The readiness of a pod is better evidence than a query that failed, unless the error is itself a cause."""
+    """Drop each failed query to a Ready pod, so that the pod counts as healthy, unless the error shows a cause."""
     refused = {
         member.name: Unread(STATUS, member.answer.words)
         for member in observed.members

@@ -95,7 +95,7 @@ def _without_scripts_output(diagnosed: Object) -> Object:
 
 
 def _quotes_of_sidecars(observed: Observation) -> list[str]:
-    """A sidecar can print anything, too."""
+    """Return the quotes of the sidecars' logs, which are hidden because a sidecar can print anything."""
     logs = [each for member in observed.members for each in member.sidecar_logs.values()]
     return [
         quoted(line) for each in logs for log in (each.current, each.previous) if (line := line_to_quote(log))

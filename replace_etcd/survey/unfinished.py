@@ -40,7 +40,7 @@ class Unfinished:
 
     @property
     def to_show(self) -> UnfinishedRun:
-        """The same without the plan and the backup of the record."""
+        """The run as it is shown, without the record's plan and backup."""
         fields = self.record.model_dump(mode="json", include=SHOWN_FIELDS) if self.record else {}
         return UnfinishedRun(recorded=fields, account=self.account)
 
