@@ -100,9 +100,9 @@ def _harm_of_next_pod(member: MemberEvidence, pod: Pod, observed: Observation) -
         return "its next pod would start with --force-new-cluster"
     if pod.ip and not pod.uses_host_network and pod.ip in _hosts_of_peers(member, observed):
         return "its peer URL has the pod's address, and a new pod gets another address"
-    found = observed.stateful_set
-    is_kept_back = is_below_partition(member.name, found, found.update_strategy)
-    revision = found.current_revision if is_kept_back else found.update_revision
+    stateful_set = observed.stateful_set
+    keeps_revision = is_below_partition(member.name, stateful_set, stateful_set.update_strategy)
+    revision = stateful_set.current_revision if keeps_revision else stateful_set.update_revision
     proved = [observed.pods[name].revision for name in observed.following if name in observed.pods]
     if revision and revision not in (pod.revision, *proved):
         return "no member serves with the template of its next pod"

@@ -18,6 +18,7 @@ from replace_etcd.observation.value import Observation
 
 FIRST_CLAIM_WITHIN = timedelta(minutes=1)
 BY_HAND = "by hand, and then delete the pods"
+"""Completes "Do that …" in `question_about`."""
 
 
 @dataclass(frozen=True)
@@ -42,7 +43,10 @@ class DataPaths:
 
 @dataclass(frozen=True)
 class Moved:
-    """An earlier template that has the data in another place than the pod which has found no data."""
+    """A revision of the template that has the data in another place than the pod which has found no data.
+
+    That is usually an earlier revision. It is the present one if somebody has corrected the template, but not the pod.
+    """
 
     evidence: str
     template: PodTemplate
@@ -66,6 +70,7 @@ def _place_of(observed: Observation, pod: Pod) -> DataPaths | None:
 
 def _moves(observed: Observation) -> Iterator[Moved]:
     """Yield the revisions with another data path than the pod, the newest first. That includes the present revision."""
+    # The pods share one template, so the first pod with an etcd container stands for all.
     member = next((member for member in observed.members if member.own_container), None)
     if not (member and member.pod and observed.revisions and (own := _place_of(observed, member.pod))):
         return
@@ -77,6 +82,7 @@ def _moves(observed: Observation) -> Iterator[Moved]:
             edits = differences(present.json, template.json)
             rollback = Change(f"roll back to {name}, which has the earlier data directory", edits)
             evidence = f"{member.name} looks for its data in {own}, but {name} of the template has {place}"
+            # A claim that was never bound has no data in any directory, although its name is the same.
             is_same = place.volume == own.volume and not member.never_had_volume
             yield Moved(evidence, template, rollback if edits else ALREADY_MADE, is_same)
 
@@ -98,6 +104,7 @@ def released_with_data(observed: Observation) -> list[str]:
 
 
 def _is_stale(volume: PersistentVolume) -> bool:
+    """Whether a run has moved the member from this volume to a new one; the run then sets this annotation."""
     return KEPT_FOR in volume.annotations
 
 
@@ -108,7 +115,11 @@ def _about_released(volume: PersistentVolume) -> str:
 
 
 def _renewed_claims(observed: Observation) -> list[str]:
-    """If the PersistentVolumes may not be listed, a claim that is younger than its StatefulSet suggests an old one."""
+    """Guess from the age of a claim whether it had an earlier volume; only if we may not list PersistentVolumes.
+
+    The first member's claim is created together with the StatefulSet, so a younger one was re-created. The claims of
+    the other members prove nothing: they are also younger after a scale-up, or after a wait for a lower ordinal.
+    """
     if all(fact.what != RELEASED_VOLUMES for fact in observed.unread):
         return []
     return [
@@ -127,9 +138,13 @@ TO_EARLIER_VOLUMES = (
     "give the pods those volumes again, or copy member/snap/db from such a volume, and recover with"
     " --from-snapshot FILE"
 )
+"""The `to_data` of `question_about` if the data is on volumes that the pods no longer mount."""
 
 
 def question_about(to_data: str, to_empty_cluster: str) -> Remedy:
-    """Return the question whether earlier data is needed, with both answers. Only a person may choose an empty etcd."""
+    """Return the question whether earlier data is needed, with both answers. Only a person may choose an empty etcd.
+
+    Both arguments are instructions that begin with a verb, such as "give the pods those volumes again".
+    """
     question = Remedy.of("decide whether you need earlier data").otherwise(f"if you do, {to_data}")
     return question.otherwise(f"only for an empty cluster, {to_empty_cluster}. Do that {BY_HAND}")

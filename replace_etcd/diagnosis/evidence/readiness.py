@@ -120,7 +120,7 @@ def _probe_of_etcd(member: MemberEvidence) -> Unready | None:
     if not said:
         return None
     remedy = Remedy.of(f"fix the quoted error of the {probe} of container {member.container}")
-    of_handshake = (said, rejection_of_probe(member.own_container, probe, said, member.logs.current))
+    tls_errors = (said, rejection_of_probe(member.own_container, probe, said, member.logs.current))
     if not member.own_container.probe(probe).runs_command and any(
         map(OF_KUBELETS_REQUEST.search, tls_errors)
     ):

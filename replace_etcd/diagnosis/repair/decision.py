@@ -151,7 +151,7 @@ def suspension_of_option(incident: ObservedIncident) -> Repair:
         and not is_etcd_log(Case(observed.member(pod), observed.now).log)
     ]
     changes = [change for change in proposed if change and not change.is_by_hand]
-    of_template = _repair_from_changes(
+    own_repair = _repair_from_changes(
         [each for each in changes if not _renames_container(observed, each.edits)]
     )
     repair = _with_precautions(
