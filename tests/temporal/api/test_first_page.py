@@ -225,7 +225,8 @@ async def test_without_the_audit_a_run_is_shown_started_and_answered(client, api
             first = await bob.sees("/", "waiting for approval ·")
             assert "This page is incomplete: the audit database" in first.text
             await bob.press(await bob.sees(path, DIAGNOSIS), "Approve")
-            assert "requested by ann, approved by bob" in (await bob.sees(path, "Ended")).text
+            unproved = "requested by ann (name only stated), approved by bob (verification not recorded)"
+            assert unproved in (await bob.sees(path, "Ended")).text
         listed = await bob.open("/replacements")
     assert (listed.status, "cannot be used" in listed.text, listed.links["Now"]) == (503, True, "/")
     assert "hunter2" not in first.text + listed.text

@@ -291,7 +291,7 @@ async def test_refused_plan_shows_the_remedy_and_starts_nothing(client, api, scr
         path = await started(api, user_cluster, ENDED, dry_run=True)
     ann = await signed_in(api, "ann")
     page = await ann.open(path)
-    assert (page.text.count("1 of 3"), "recover it" in page.text, page.offers) == (1, True, set())
+    assert (page.text.count("1 of 3"), "Recover it." in page.text, page.offers) == (1, True, set())
     assert (await ann.http.post(f"{path}/start", data=page.buttons["Sign out"].fields)).status_code == 409
 
 
