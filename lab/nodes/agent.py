@@ -63,7 +63,7 @@ class NodeAgent:
         self._workers: dict[str, tuple[PodWorker, asyncio.Task[None]]] = {}
         self._loops: list[asyncio.Task[None]] = []
         self.lost: list[PodRecord] = []
-        """The pods that ran when the machine lost power, with the addresses that they had."""
+        """The pods that ran when the machine lost power and still exist, with the addresses that they had."""
         self.off = False
         """Whether the machine is turned off, and not only its agent."""
 

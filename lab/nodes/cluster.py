@@ -62,7 +62,10 @@ class Nodes:
             runtime = Runtime(self.isolation, address, self._folders, self.pace)
             volumes = Volumes(client, self._folders.root, name)
             self.agents[name] = NodeAgent(identity, runtime, client, volumes)
-        self._following = [asyncio.create_task(client.follow("services", "", self._take_service))]
+        self._following = [
+            asyncio.create_task(client.follow("services", "", self._take_service)),
+            asyncio.create_task(client.follow("pods", "", self._take_pod)),
+        ]
         await asyncio.gather(*(agent.start() for agent in self.agents.values()))
 
     def _take_service(self, change: str, service: Json) -> None:
@@ -73,6 +76,12 @@ class Nodes:
             self._ready_only.add(key)
         if change != "DELETED" and service["spec"].get("clusterIP") != "None":
             self._selectors[key] = service["spec"].get("selector") or {}
+
+    def _take_pod(self, change: str, pod: Json) -> None:
+        """Take a deleted pod out of DNS, even if its node is powered off."""
+        if change == "DELETED":
+            for agent in self.agents.values():
+                agent.lost = [item for item in agent.lost if item.uid != pod["metadata"]["uid"]]
 
     async def stop(self) -> None:
         """Stop the agents; the pods end with the lab."""

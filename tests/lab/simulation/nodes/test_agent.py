@@ -12,6 +12,7 @@ from lab.client import LabClient
 from tests.lab.simulation.nodes import pods
 from tests.support.lab.remote_exec import execute
 from tests.support.lab.scratch_namespace import ScratchNamespace
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.needs("namespaces"), pytest.mark.timeout(600)]
 NODE = "node-3"
@@ -53,6 +54,26 @@ async def test_pods_outlive_their_agent_and_are_found_again(
     assert (await execute(scratch.client, scratch.namespace, "p", "true")).exit_code == 0
     after = await scratch.get("pods", "p")
     assert pods.container_status(after)["containerID"] == pods.container_status(before)["containerID"]
+
+
+async def test_a_pod_of_a_lost_node_keeps_its_name_until_it_is_deleted(
+    scratch: ScratchNamespace, dead: LabClient
+) -> None:
+    """etcd may count a peer as inactive for good if a connection to its old address fails late."""
+    await pods.start(scratch, nodeName="node-1")
+    lost = await pods.start(scratch, "lost", hostname="lost", subdomain="svc", nodeName=NODE)
+
+    async def addresses() -> list[str]:
+        found = await execute(scratch.client, scratch.namespace, "p", "getent", "hosts", "lost.svc")
+        return found.stdout.split()[:1]
+
+    async def is_unknown() -> bool:
+        return not await addresses()
+
+    await dead.power_off(NODE)
+    assert await addresses() == [lost["status"]["podIP"]]
+    await scratch.client.delete("pods", "lost", scratch.namespace, {"gracePeriodSeconds": 0})
+    await until(is_unknown)
 
 
 async def test_a_pod_that_is_made_unready_by_another_is_ready_again(scratch: ScratchNamespace) -> None:
