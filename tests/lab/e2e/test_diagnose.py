@@ -288,7 +288,8 @@ class TestOnOneLab:
         await fill_with_live_data(own)
         with pytest.raises(KubectlError, match="expand the volumes"):
             await own.carry_out(await own.when(has_problem("database_full")))
-        await own.when(has_problem("database_full", "expand the volumes"))
+        etcd = await own.when(has_problem("database_full", "delete keys"))
+        assert "expand the volumes" in etcd["next"]["afterwards"]
         await own.etcdctl("del", "--prefix", "/registry/events/")
         await own.carry_out(await own.when(has_problem("database_full", "discard the history")))
         await own.etcdctl("put", "again", "value")

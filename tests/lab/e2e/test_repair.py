@@ -249,7 +249,7 @@ async def test_repair_needs_the_permissions_of_a_recovery_and_works_from_the_api
             await follow(
                 bob, (await incident.notice("waiting_for_approval"))["link"], incident.secrets["bob"]
             )
-            await expect(bob.get_by_text(f"- {WRONG}").first).to_be_visible()
+            await expect(bob.get_by_text(f"remove `{WRONG}` from the arguments")).to_be_visible()
             await bob.locator("input[name=confirm]").fill(STATEFUL_SET)
             await press(bob, "Approve")
             await incident.notice("recovered")
