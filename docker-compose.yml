@@ -12,7 +12,7 @@ name: replace-etcd
 
 # Only the worker builds this image: Docker can refuse builds that write one tag at the same time. No registry has it.
 x-image: &image
-  image: replace-etcd:0.9.0.dev0
+  image: replace-etcd:0.9.0
   pull_policy: never
 
 services:
