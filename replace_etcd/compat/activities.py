@@ -114,7 +114,6 @@ NAMES = OldNames(
                 "temporal": "replacements runs search_attributes task_queues",
             },
         ),
-        **refiled("replace_etcd.by_hand", {"record.by_hand": "names shell steps"}),
         **refiled(
             "replace_etcd.kubernetes",
             {
@@ -170,9 +169,6 @@ NAMES = OldNames(
         "replace_etcd.answers": "replace_etcd.models.answers replace_etcd.runs.answers"
         " replace_etcd.temporal.admin_clusters",
         **refiled("replace_etcd", {"kubernetes": "cluster", "models": "errors", "steps": "step toolbox"}),
-        "replace_etcd.by_hand": "replace_etcd.record.by_hand",
-        "replace_etcd.by_hand.way_back": "replace_etcd.record.by_hand.rollback",
-        "replace_etcd.by_hand.way_forward": "replace_etcd.record.by_hand.completion",
         **refiled("replace_etcd.diagnosis", {"diagnosis.evidence": "etcd_log etcd_messages pod"}),
         "replace_etcd.diagnosis.evidence": "replace_etcd.observation.value",
         "replace_etcd.kubernetes.shapes.variables": "replace_etcd.kubernetes.shapes.config_maps",
@@ -215,8 +211,6 @@ NAMES = OldNames(
         "activities.recovery_pods": {"RecoveryPodActivities": "RecoveryWorkloadActivities"},
         "activities.stateful_set": {"GuardActivities": "HoldActivities"},
         "activities.verification": {"what_is_not_healthy": "health_problems"},
-        "replace_etcd.by_hand.way_back": {"WayBack": "Rollback"},
-        "replace_etcd.by_hand.way_forward": {"WayForward": "Completion"},
         "replace_etcd.models.errors": {
             "CutOff": "ConnectionLost",
             "Moved": "PreconditionFailed",
@@ -332,20 +326,6 @@ NAMES = OldNames(
         },
         "replace_etcd.models.steps.StepInput": {"pins": "target"},
         "replace_etcd.models.target.ReplacementTarget": {"in_its_turn": "follows_earlier_removal"},
-        "replace_etcd.record.by_hand.completion.Completion": {
-            "edit_stands": "check_edit",
-            "patience": "wait_for_start",
-            "drop_unstarted": "remove_unstarted",
-            "flag_back": "restore_flag",
-            "strategy_back": "restore_strategy",
-        },
-        "replace_etcd.record.by_hand.rollback.Rollback": {
-            "still_a_member": "check_member_is_listed",
-            "template_as_before": "restore_template",
-            "pod_with_old_flag": "restore_pod",
-        },
-        "replace_etcd.record.by_hand.shell.Step": {"words": "explanation"},
-        "replace_etcd.record.by_hand.steps.Steps": {"pins": "target", "no_utility_pod": "delete_utility_pod"},
         "replace_etcd.record.fence.Attempt": {"look": "peek", "hold": "check_before_change"},
         "replace_etcd.recovery.volumes.opened_copy.OpenedCopy": {"commit_index": property(_commit_index)},
         "replace_etcd.recovery.restore.source.Reader": {"compare_history": _compare_history},
@@ -395,7 +375,6 @@ NAMES = OldNames(
         "replace_etcd.etcd.survivors.Survivors",
         "replace_etcd.etcd.template.StatefulSetTemplate",
         "replace_etcd.kubernetes.edits.drain.Drain",
-        "replace_etcd.record.by_hand.steps.Steps",
         "replace_etcd.record.fence.Attempt",
         "replace_etcd.snapshot.in_pod.SnapshotInPod",
         "replace_etcd.snapshot.on_worker.SnapshotOnWorker",

@@ -13,7 +13,6 @@ from lab.fixture.names import DATA_DIRECTORY, NAMESPACE, nodes
 from lab.fixture.user_cluster import IMAGE
 from lab.observe import is_ready
 from lab.real_nodes.models import Reset
-from replace_etcd.models.record import BY_HAND
 from tests.nodes.situation import LIMITS
 from tests.support.backends.real_nodes import (
     CONTAINER,
@@ -157,23 +156,6 @@ async def test_rollback_leaves_the_failed_pod_and_the_next_run_replaces_it_on_it
     await stays_where_it_was(product, old, source)
     assert await product.lab.run_on_node(spare, "ls", f"{PATH}/member") == "of-an-earlier-member\n"
     assert result.snapshot is not None
-
-
-@IN_ALL
-@BOTH
-async def test_run_that_was_terminated_after_the_removal_is_finished_by_hand(product, source, tmp_path):
-    await cluster_on(product, source)
-    old = await damage(product)
-    async with paused_after(product, "remove_member") as (handle, _):
-        await handle.terminate("Temporal is gone")
-    record = await product.backend.kube.get("configmaps", "kube-etcd-replacement", NAMESPACE)
-    (tmp_path / "by-hand.sh").write_text(record["data"][BY_HAND])
-    await paste([f"sh -e {tmp_path}/by-hand.sh"], product.lab.kubeconfig, tmp_path)
-    report = await judgement(product)
-    nothing_lost(report)
-    as_before(report)
-    assert [member.healthy and not member.learner for member in report.members] == [True] * 3
-    await stays_where_it_was(product, old, source)
 
 
 @IN_ALL

@@ -9,7 +9,7 @@ import json
 
 from replace_etcd.kubernetes.cluster import SERVICE, Patch
 from replace_etcd.kubernetes.edits.patches import ChangePermit, added, guarded_patch, touch, untouch
-from replace_etcd.kubernetes.objects import Object, Service
+from replace_etcd.kubernetes.objects import Service
 from replace_etcd.models.commands import Kubectl
 from replace_etcd.models.errors import PreconditionFailed
 from replace_etcd.models.recovery import Target
@@ -58,24 +58,11 @@ async def must_publish_all_pods(tools: Toolbox, target: ReplacementTarget) -> No
             )
 
 
-def widen_by_kubectl(target: ReplacementTarget) -> Kubectl:
-    """Return the kubectl command that sets `publishNotReadyAddresses` and marks the change as ours."""
-    return _by_kubectl(target, {"metadata": {"annotations": {OURS: "true"}}, "spec": {ALL_PODS: True}})
-
-
-def restore_by_kubectl(target: ReplacementTarget) -> Kubectl:
-    """Return the kubectl command that restores the Service; it also succeeds if the Service is partly restored."""
-    return _by_kubectl(target, {"metadata": {"annotations": {OURS: None}}, "spec": {ALL_PODS: None}})
-
-
 def remedy_to_restore(target: ReplacementTarget) -> Remedy:
-    """Return the remedy for a Service that the worker could not restore."""
-    return Remedy.of("restore the Service", restore_by_kubectl(target))
-
-
-def _by_kubectl(target: ReplacementTarget, merged: Object) -> Kubectl:
-    words = ["patch", "service", target.service_to_widen, "--type=merge", "-p", json.dumps(merged)]
-    return Kubectl(namespace=target.user_cluster, words=words)
+    """Return the remedy for a Service that the worker could not restore, or has restored only in part."""
+    restored = {"metadata": {"annotations": {OURS: None}}, "spec": {ALL_PODS: None}}
+    words = ["patch", "service", target.service_to_widen, "--type=merge", "-p", json.dumps(restored)]
+    return Remedy.of("restore the Service", Kubectl(namespace=target.user_cluster, words=words))
 
 
 def _widened(found: Service | None) -> Patch:

@@ -2,12 +2,10 @@
 
 from collections.abc import Callable
 from dataclasses import dataclass, field
-from pathlib import Path
 from typing import Any
 
 import pytest
 
-from lab.control_plane import ControlPlane
 from replace_etcd.kubernetes.cluster import NODE, POD, STORAGE_CLASS, VOLUME, AdminCluster
 from replace_etcd.kubernetes.edits.stateful_set import would_restart
 from replace_etcd.kubernetes.objects import Claim, Object, Pod, StatefulSet, UpdateStrategy
@@ -15,15 +13,8 @@ from replace_etcd.kubernetes.objects.storage import BETA_CLASS
 from replace_etcd.kubernetes.placement.binding import NO_PROVISIONER, predict_binding
 from replace_etcd.kubernetes.quantity import quantity
 from replace_etcd.models.errors import Invalid
-from replace_etcd.models.target import Survivor
-from replace_etcd.record.by_hand.rollback import Rollback
-from replace_etcd.settings import Settings
-from tests.support.doubles.records import record
-from tests.support.lab.kubectl import KubectlError
 from tests.support.lab.kubelet import Kubelet
 from tests.support.lab.scratch_namespace import ScratchNamespace, pod_spec, uid_of
-from tests.support.remedies.commands import paste
-from tests.support.scripted.script import TARGET
 
 pytestmark = [
     pytest.mark.tier("all"),
@@ -63,9 +54,7 @@ async def test_quantities_are_read_as_the_api_server_reads_them(
     assert {text: answer for text, answer in answers.items() if value(text) != value(answer)} == {}
 
 
-async def test_partition_counts_from_the_first_ordinal(
-    scratch: ScratchNamespace, control_plane: ControlPlane, tmp_path: Path
-) -> None:
+async def test_partition_counts_from_the_first_ordinal(scratch: ScratchNamespace) -> None:
     strategy = {"type": "RollingUpdate", "rollingUpdate": {"partition": 2}}
     async with Kubelet(scratch.client, scratch.namespace):
         before = await scratch.running_set(updateStrategy={"type": "OnDelete"}, ordinals={"start": 5})
@@ -76,30 +65,12 @@ async def test_partition_counts_from_the_first_ordinal(
             name for name, pod in before.items() if would_restart(Pod(pod), found, UpdateStrategy(strategy))
         }
 
-        survivors = [Survivor(pod=name, pod_uid=name, member_id=name) for name in before]
-        target = TARGET.model_copy(
-            update={
-                "user_cluster": scratch.namespace,
-                "replica": "etcd-5",
-                "survivors": survivors,
-                "update_strategy": strategy,
-            }
-        )
-        by_hand, exposed = Rollback(record(target=target), target, Settings()), set()
-        functions = f'field() {{ kubectl -n {scratch.namespace} get "$1" "$2" -o "jsonpath=$3"; }}'
-        functions += "; revision() { echo new; }"
-        for name in before:
-            try:
-                await paste([f"{functions}; {by_hand.is_spared(name)}"], control_plane.kubeconfig, tmp_path)
-            except KubectlError:
-                exposed.add(name)
-
         await scratch.set_flag("existing", strategy)
         await scratch.until_replaced("etcd-7", before)
         await scratch.until(lambda each: each["status"].get("readyReplicas") == 3, "statefulsets", "etcd")
         after = await scratch.settled()
     restarted = {name for name in before if uid_of(after[name]) != uid_of(before[name])}
-    assert restarted == predicted == exposed == {"etcd-7"}
+    assert restarted == predicted == {"etcd-7"}
 
 
 @dataclass

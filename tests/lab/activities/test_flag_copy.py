@@ -1,16 +1,10 @@
 """A ConfigMap with the flag is edited in a copy, which lives as long as a pod may start with it."""
 
-import asyncio
-import os
-
 import pytest
 
 from activities.record import RecordActivities
 from activities.stateful_set import StatefulSetActivities
-from lab.binaries import control_plane_folder
-from lab.control_plane import ControlPlane
 from replace_etcd.kubernetes.cluster import CONFIG_MAP, POD, STATEFUL_SET, Patch
-from replace_etcd.kubernetes.edits.flag_copy import copy_of
 from replace_etcd.kubernetes.edits.stateful_set import flag_in_pod, flag_of
 from replace_etcd.kubernetes.objects import Object
 from replace_etcd.models.errors import PreconditionFailed
@@ -18,12 +12,9 @@ from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.steps import StepInput
 from replace_etcd.record import watchdog
-from replace_etcd.record.by_hand.completion import Completion
-from replace_etcd.record.by_hand.names import names
 from replace_etcd.record.fence import fenced
 from replace_etcd.record.watchdog import watchdog_of_edit
-from tests.support.activity_harness import SETTINGS, ActivityHarness
-from tests.support.doubles.records import record
+from tests.support.activity_harness import ActivityHarness
 
 pytestmark = pytest.mark.tier("ci")
 
@@ -155,41 +146,3 @@ async def test_an_object_with_the_name_of_the_copy_that_is_not_ours_is_left_alon
     found = await config_map(harness, COPY)
     assert found is not None
     assert found["data"] == {"a": "b"}
-
-
-@pytest.mark.needs("kubectl")
-@pytest.mark.parametrize("key", [STATE, "etcd.yaml"])
-async def test_manual_instructions_create_the_same_copy(
-    by_config_map: ActivityHarness, control_plane: ControlPlane, key: str
-) -> None:
-    """The record's commands recreate a deleted copy, and show which ConfigMap a pod has started with."""
-    harness, namespace = by_config_map, by_config_map.target.user_cluster
-    file = 'name: \'a\'\n# "quoted" & <odd> 100%\ninitial-cluster-state: "new"\n'
-    more: Patch = [{"op": "add", "path": "/data/etcd.yaml", "value": file}]
-    original = await harness.cluster.patch(CONFIG_MAP, ORIGINAL, namespace, more)
-    flag = FLAG.model_copy(update={"pointer": f"{FLAG.path}#{key}"})
-    harness.target = harness.target.model_copy(update={"flag": flag})
-    steps = Completion(record(target=harness.target), harness.target, SETTINGS)
-    await restarted_with(harness, ORIGINAL)
-    script = [
-        *names(steps.record, harness.target, SETTINGS).commands,
-        *steps.make_copy(),
-        "flag_in kube-etcd-0",
-    ]
-    process = await asyncio.create_subprocess_exec(
-        *("sh", "-ec", "\n".join(script)),
-        stdout=asyncio.subprocess.PIPE,
-        env={
-            "PATH": f"{control_plane_folder()}:{os.environ['PATH']}",
-            "KUBECONFIG": str(control_plane.kubeconfig),
-            "HOME": str(control_plane.kubeconfig.parent),  # kubectl keeps a cache there
-        },
-    )
-    output, _ = await asyncio.wait_for(process.communicate(), 60)
-    made = await config_map(harness, COPY)
-    assert made is not None
-    wanted = copy_of(original, harness.target)
-    assert made["data"] == wanted["data"]
-    assert made["data"][key] != original["data"][key]
-    assert made["metadata"]["ownerReferences"] == wanted["metadata"]["ownerReferences"]
-    assert output.decode().splitlines()[-1] == ORIGINAL

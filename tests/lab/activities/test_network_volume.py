@@ -12,17 +12,14 @@ from temporalio.converter import PayloadConverter
 from temporalio.testing import ActivityEnvironment
 
 from activities.dead_node import DeadNodeActivities
-from activities.node import NodeActivities
 from lab.control_plane import ControlPlane
 from lab.control_plane.real import RealControlPlane
 from lab.pki import AdminPki
 from replace_etcd.kubernetes.cluster import NODE, AdminCluster, Kind
 from replace_etcd.kubernetes.edits.out_of_service import is_out_of_service
-from replace_etcd.kubernetes.objects import Node, Object
+from replace_etcd.kubernetes.objects import Object
 from replace_etcd.models.steps import NodeDownInput, StepInput
-from replace_etcd.record.by_hand.steps import Steps
-from tests.support.activity_harness import SETTINGS, ActivityHarness
-from tests.support.doubles.records import record
+from tests.support.activity_harness import ActivityHarness
 from tests.support.lab.kubectl import Kubectl
 from tests.support.lab.scratch_namespace import ScratchNamespace, is_going, uid_of
 from tests.support.remedies.commands import carries_out, command_lines, paste
@@ -144,20 +141,3 @@ async def test_volume_leaves_a_dead_node_with_the_taint(
     node = await harness.cluster.get(NODE, target.node)
     assert node is not None
     assert is_out_of_service(node) is (who_taints == "a person")
-
-
-async def test_instructions_release_the_taint_and_the_lock(
-    harness: ActivityHarness, scratch: ScratchNamespace, control_plane: ControlPlane, tmp_path: Path
-) -> None:
-    node = harness.target.node
-    await harness.claim()
-    await harness.run(NodeActivities(harness.tools).take_node, harness.input(StepInput))
-    await scratch.node_says(node, ready=False)
-    input = harness.input(NodeDownInput, by="ann", reason="off")
-    await harness.run(DeadNodeActivities(harness.tools).taint_dead_node, input)
-    step = Steps(record(target=harness.target), harness.target, SETTINGS).free_node()
-    script = "\n".join(["set -e", 'field() { kubectl get "$1" "$2" -o "jsonpath=$3"; }', *step.commands])
-    await paste([script, script], control_plane.kubeconfig, tmp_path)
-    found = await scratch.client.get("nodes", node)
-    assert not is_out_of_service(Node(found))
-    assert "replace-etcd/" not in str(found["metadata"].get("annotations"))

@@ -1,6 +1,5 @@
 """The PodDisruptionBudget is backed up, deleted, replaced by a stricter one, and restored exactly."""
 
-import asyncio
 from datetime import UTC, datetime, timedelta
 
 import pytest
@@ -13,10 +12,12 @@ from replace_etcd.models.errors import PreconditionFailed, Recovered
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Backup
 from replace_etcd.models.steps import BudgetDeletionInput, BudgetInput, StepInput
-from replace_etcd.record.by_hand.steps import Steps
+from replace_etcd.models.variants import ON_DELETE
+from replace_etcd.record.by_hand import instructions
+from replace_etcd.record.node_holders import read_record
 from tests.support.activity_harness import ActivityHarness
-from tests.support.clients.admin_shell import AdminShell
-from tests.support.doubles.records import record
+from tests.support.remedies.commands import paste
+from tests.support.replacements.by_hand import kubectl_part
 
 pytestmark = pytest.mark.tier("ci")
 
@@ -254,6 +255,15 @@ async def test_a_member_that_recovered_while_the_deletion_waited_keeps_its_budge
     assert as_it_was(await budget(harness))
 
 
+async def restore_with_kubectl(harness, backup, kubeconfig, home):
+    """Run the commands of the run's record, for a run that has changed only the budget."""
+    found = await read_record(harness.tools, harness.target.user_cluster)
+    flag = harness.target.flag.model_copy(update={"existing": harness.target.flag.original})
+    target = harness.target.model_copy(update={"flag": flag, "update_strategy": ON_DELETE})
+    text = instructions(found.model_copy(update={"backup": backup, "target": target}), harness.tools.settings)
+    await paste([kubectl_part(text)], kubeconfig, home)
+
+
 @pytest.mark.needs("kubectl")
 @pytest.mark.parametrize("by_hand", [False, True], ids=["by the step", "by hand"])
 @pytest.mark.parametrize("meanwhile", ["annotated", "relaxed", "created and relaxed", "deleted"])
@@ -274,13 +284,9 @@ async def test_only_our_change_is_restored(harness, control_plane, tmp_path, by_
             PDB, "kube-etcd-pdb", namespace, [added("/metadata/annotations/ticket", "7"), *relaxed]
         )
     spec = (await budget(harness)).spec if "relaxed" in meanwhile else ORIGINAL["spec"]
-    steps = Steps(record(backup=backup), harness.target, harness.tools.settings)
-    shell = AdminShell(tmp_path, control_plane.kubeconfig)
     for _ in range(2):
         if by_hand:
-            await asyncio.to_thread(
-                shell.run, "\n".join([*steps.begin()[0].commands, *steps.budget()[0].commands])
-            )
+            await restore_with_kubectl(harness, backup, control_plane.kubeconfig, tmp_path)
         else:
             await harness.run(
                 activities.restore_pod_disruption_budget, harness.input(BudgetInput, backup=backup)

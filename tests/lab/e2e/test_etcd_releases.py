@@ -3,7 +3,6 @@
 import asyncio
 import json
 import re
-import shlex
 from pathlib import Path
 from types import SimpleNamespace
 from unittest.mock import AsyncMock, Mock
@@ -21,11 +20,8 @@ from replace_etcd.etcd.health import read_health
 from replace_etcd.etcd.survivors import Survivors
 from replace_etcd.kubernetes.shapes.etcdctl_access import documented_access
 from replace_etcd.models.errors import NoProgress
-from replace_etcd.models.phase import Phase
 from replace_etcd.observation.observe import observe, read_objects
-from replace_etcd.record.by_hand import instructions
 from replace_etcd.settings import Settings
-from tests.support.doubles.records import record
 from tests.support.etcd.etcd_checks import NAMESPACE, check, deploy, refusals
 from tests.support.etcd.loopback_etcd import FAILED, SURVIVORS, loopback_etcd
 from tests.support.etcd.scripted_etcd import NAMES
@@ -194,25 +190,6 @@ async def test_learner_is_promoted_through_the_client_pod_after_the_leader_has_c
         assert not await promote(first), "a follower cannot forward the promotion"
         await progress.wait_until(promote, "learner", tools=tools, seconds=20)
         assert await etcd.is_voter(learner)
-
-
-@RELEASES
-async def test_manual_instructions_promote_at_the_leader(binaries, tmp_path):
-    async with loopback_etcd(binaries, tmp_path) as etcd:
-        await etcd.enable_authentication()
-        target = await etcd.target()
-        learner = await etcd.replace_with_learner()
-        await etcd.make_leader(SURVIVORS[1])
-        lines = instructions(
-            record(phase=Phase.REJOINING, furthest=Phase.REJOINING, target=target), Settings()
-        ).splitlines()
-        wanted = ("members()", "leader()", "of_member()", "voter()", "new_id()", "until voter;")
-        files = f"--cacert={tmp_path}/ca.pem --cert={tmp_path}/root.pem --key={tmp_path}/root.pem"
-        urls = " ".join(f"{pod}) url={shlex.quote(etcd.url(pod))};;" for pod in NAMES)
-        on_loopback = f'etcdctl_in() ( case $1 in {urls} esac; shift; etcdctl --endpoints=$url {files} "$@" )'
-        script = "\n".join([on_loopback, *(line for line in lines if line.startswith(wanted))])
-        answer = await etcd.run("timeout", "30", "sh", "-c", script)
-        assert (answer.exit_code, await etcd.is_voter(learner)) == (0, True), answer
 
 
 @pytest.mark.needs("etcd-3.7")

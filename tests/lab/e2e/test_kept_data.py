@@ -1,21 +1,17 @@
 """Kept data through the command line, on GKE's shape, where it lies inside the data directory."""
 
-import asyncio
 import re
 
 import pytest
 
 from lab.fixture.names import NAMESPACE, REPLICAS, STATEFUL_SET
 from lab.options import LabOptions
-from replace_etcd.kubernetes.cluster import CONFIG_MAP
-from replace_etcd.models.record import BY_HAND
 from tests.support.audit.own_audit import kept_audit, newest_summary
-from tests.support.product import SETTINGS, product_in_lab
+from tests.support.product import product_in_lab
 from tests.support.recoveries.recovery import KEPT, write
 from tests.support.recoveries.split import keys_of, typed
 from tests.support.remedies.commands import carries_out, command_lines
 from tests.support.remedies.diagnosing import diagnosed_when, is_healthy
-from tests.support.waiting import until
 
 pytestmark = [pytest.mark.tier("ci"), pytest.mark.needs("namespaces"), pytest.mark.timeout(900)]
 FIRST, SECOND, THIRD = REPLICAS
@@ -84,14 +80,7 @@ async def test_a_recovery_is_undone_after_its_source_was_replaced(tmp_path):
 async def test_a_replacements_data_is_one_quiet_line_until_it_is_deleted(tmp_path):
     async with lab(tmp_path) as product:
         await write(product, SECOND, "real")
-
-        async def script_by_hand_keeps_the_data():
-            record = await product.cluster.get(CONFIG_MAP, SETTINGS.record, NAMESPACE)
-            return record and re.search(r"\.replace-etcd-old-[0-9a-f]+-history", record["data"][BY_HAND])
-
-        replaced, _ = await asyncio.gather(
-            replace_first(product, f"--source {SECOND}"), until(script_by_hand_keeps_the_data, within=300)
-        )
+        replaced = await replace_first(product, f"--source {SECOND}")
         (kept,) = replaced.kept
         assert replaced.situation.remedy == []
         for command in (("status", NAMESPACE), ("diagnose", "--user-cluster", NAMESPACE)):

@@ -8,7 +8,7 @@ import pytest
 from lab import fixture
 from lab.fixture.names import claim_of, node_of
 from lab.options import LabOptions
-from replace_etcd.kubernetes.edits.headless_service import remedy_to_restore, widen_by_kubectl
+from replace_etcd.kubernetes.edits.headless_service import ALL_PODS, OURS, remedy_to_restore
 from replace_etcd.kubernetes.edits.patches import added
 from replace_etcd.models.etcd_diagnosis import Cure
 from replace_etcd.models.phase import Phase
@@ -473,9 +473,9 @@ async def test_a_moving_rollout_is_stopped_and_a_service_is_restored(tmp_path):
         assert (await context.stateful_set())["spec"]["updateStrategy"] == ON_DELETE
 
         target = (await context.harness.planned_target()).model_copy(update={"service_to_widen": "kube-etcd"})
-        await paste(
-            [str(widen_by_kubectl(target)), *remedy_to_restore(target).commands], kubeconfig, tmp_path
-        )
+        widened = json.dumps({"metadata": {"annotations": {OURS: "true"}}, "spec": {ALL_PODS: True}})
+        widen = f"kubectl -n {target.user_cluster} patch service kube-etcd -p '{widened}'"
+        await paste([widen, *remedy_to_restore(target).commands], kubeconfig, tmp_path)
         assert (
             "publishNotReadyAddresses"
             not in (await context.kube.get("services", "kube-etcd", NAMESPACE))["spec"]

@@ -18,8 +18,6 @@ from replace_etcd.preflight.members.resume import resume_with_all_answering
 from replace_etcd.preflight.procedure import NewMemberStart
 from replace_etcd.preflight.stages.objects import ExaminedObjects
 from replace_etcd.preflight.stages.target import target_of
-from replace_etcd.record.by_hand import instructions
-from replace_etcd.settings import Settings
 from tests.support.doubles.planning import attempt_on, members_of, planning, resumed, resumed_with_silent
 from tests.support.doubles.records import record
 from tests.support.etcd.scripted_etcd import ScriptedEtcd
@@ -94,11 +92,3 @@ def status(member: Member) -> MemberStatus:
         learner=member.learner,
         errors=[],
     )
-
-
-def test_manual_instructions_include_the_second_removal() -> None:
-    lost = CLAIMED.model_copy(update={"volume_to_leave": "pv", "node_uid": "", "node_ready": False})
-    found = RECORD.model_copy(update={"target": lost})
-    assert "member remove b2" in instructions(found, Settings())
-    joined = found.model_copy(update={"new_member_id": "b3"})
-    assert "member remove b2" not in instructions(joined, Settings())

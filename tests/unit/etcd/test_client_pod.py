@@ -1,7 +1,6 @@
 """If etcd requires authentication and its pods lack root's certificate, the client Pod runs the commands."""
 
 import shlex
-import subprocess
 from types import SimpleNamespace
 
 import pytest
@@ -12,7 +11,6 @@ from replace_etcd.etcd.survivors import Survivors
 from replace_etcd.kubernetes.cluster import Object
 from replace_etcd.kubernetes.pods.client_pod import client_pod_name
 from replace_etcd.models.errors import CommandFailed, NotSent, NotStarted
-from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Verdict, any_refusal
 from replace_etcd.models.target import Survivor
 from replace_etcd.observation.access import ReachedBy
@@ -24,7 +22,6 @@ from replace_etcd.preflight.credentials.root_identity import (
 )
 from replace_etcd.preflight.facts import Manifest, RootClient, Unfinished
 from replace_etcd.preflight.trials.probes import choose_client_endpoint
-from replace_etcd.record.by_hand import instructions
 from replace_etcd.settings import Settings
 from tests.support.doubles import stateful_sets
 from tests.support.doubles.ready_pods import OF_ROOT, Cluster
@@ -230,26 +227,6 @@ def test_a_secret_does_not_help_where_no_endpoint_is_known() -> None:
     )
     assert "common name root" in check.remedy
     assert "CLIENT_SECRET" not in check.remedy
-
-
-@pytest.mark.parametrize("phase", [Phase.DRAINING, Phase.ADDING])
-def test_manual_instructions_use_the_client_pod_if_etcd_requires_root(phase: Phase) -> None:
-    target = OF_ROOT.model_copy(update={"survivors": TARGET.survivors})
-    words = instructions(record(phase=phase, furthest=phase, target=target), Settings())
-    assert subprocess.run(["sh", "-n"], input=words, text=True, check=False).returncode == 0
-    (execute,) = [line for line in words.splitlines() if line.startswith("etcdctl_in()")]
-    assert "exec etcd-utility-client -c etcdctl -- etcdctl" in execute
-    assert """'--endpoints=https://'"$pod"'.etcd:2379'""" in execute
-    steps = [
-        "delete pod etcd-utility-client",
-        "create -f -",
-        "pod/etcd-utility-client",
-        "# 4. List the members",
-    ]
-    assert sorted(steps, key=words.index) == steps
-    assert "\nif " not in words[words.index("# 3.") : words.index("# 4.")], (
-        "a Pod that is not Ready is replaced"
-    )
 
 
 async def test_a_client_url_that_does_not_answer_is_skipped(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -67,16 +67,6 @@ def test_unstarted_member_is_parsed(release: CapturedOutput) -> None:
     assert waiting.id in release.stdout("member add, learner")
 
 
-def test_plain_member_list_has_the_format_that_the_manual_instructions_parse(release: CapturedOutput) -> None:
-    """`voters` in replace_etcd/record/by_hand/names.py depends on this format."""
-    rows = release.stdout("member list, for people").splitlines()
-    assert [row.endswith(", false") for row in sorted(rows, key=lambda row: row.split(", ")[2])] == [
-        True,
-        False,
-    ]
-    assert all(row.split(", ")[1] == "started" for row in rows)
-
-
 def test_statuses_of_a_voter_and_a_learner_are_parsed(release: CapturedOutput) -> None:
     ids = {member.name: member.id for member in parse_members(release.stdout("member list"))}
     voter, learner = (

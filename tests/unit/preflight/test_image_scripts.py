@@ -220,13 +220,12 @@ async def test_a_resumed_run_knows_the_hook_and_who_adds_from_the_record():
     )
 
 
-@pytest.mark.parametrize(("phase", "takes_it_out"), [(Phase.DRAINING, False), (Phase.CLEANING, True)])
-async def test_the_manual_instructions_put_the_hook_back(phase, takes_it_out):
+@pytest.mark.parametrize("phase", [Phase.DRAINING, Phase.RESTORING])
+async def test_the_manual_instructions_put_the_hook_back(phase):
     target, _, _ = await planned_and_edited()
     text = instructions(record(target=target, phase=phase, furthest=phase), Settings())
     assert text.count("/opt/prestop.sh") == 1
-    assert text.count(LIFECYCLE) == 1 + takes_it_out
-    assert "member add" not in text
+    assert text.count(LIFECYCLE) == 1
 
 
 @pytest.mark.parametrize(("before", "after"), [(None, None), ("", "d4\n"), ("a1\n", "a1\n")])

@@ -1,6 +1,5 @@
 """What is refused or warned of if the data is on a hostPath or in an emptyDir, and the manual instructions for it."""
 
-import subprocess
 from dataclasses import replace
 from unittest.mock import AsyncMock
 
@@ -9,7 +8,7 @@ import pytest
 from replace_etcd.kubernetes.objects import Node
 from replace_etcd.kubernetes.pods.volume_contents import Files, VolumeContents
 from replace_etcd.kubernetes.shapes.data_directory import locate_data
-from replace_etcd.models.data_volume import EmptyDir, HostPath
+from replace_etcd.models.data_volume import HostPath
 from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Verdict, any_refusal
@@ -29,10 +28,7 @@ from replace_etcd.preflight.stages.old_pod import examine_pod_volume
 from replace_etcd.preflight.stages.site import Site
 from replace_etcd.preflight.storage.pod_volume import check_failed_node
 from replace_etcd.preflight.storage.volume import check_files
-from replace_etcd.record.by_hand import instructions
-from replace_etcd.settings import Settings
 from tests.support.doubles.planning import Situation, attempt_on, members_of, only, pod_spec_of, resumed
-from tests.support.doubles.records import record
 from tests.support.doubles.without_claim import HOST_PATH, pod_on, stateful_set_on
 from tests.support.etcd.scripted_etcd import ScriptedEtcd, status_of
 from tests.support.scripted.script import TARGET
@@ -163,20 +159,6 @@ def test_files_of_the_node_in_the_data_directory_are_refused():
         Verdict.WARN,
         Verdict.REFUSE,
     ]
-
-
-@pytest.mark.parametrize("by_image", [False, True])
-@pytest.mark.parametrize("volume", [HostPath(path="/srv/etcd"), EmptyDir(name="data")], ids=str)
-def test_manual_instructions_touch_pod_and_flag_only_after_the_removal(volume, by_image):
-    flag = TARGET.flag.model_copy(update={"existing": TARGET.flag.original}) if by_image else TARGET.flag
-    target = TARGET.model_copy(update={"pod_volume": volume, "joins_by_itself": by_image, "flag": flag})
-    assert "delete pod kube-etcd-1" not in instructions(record(Phase.DRAINING, target=target), Settings())
-    text = instructions(record(Phase.REMOVING, target=target), Settings())
-    assert subprocess.run(["sh", "-n"], input=text, text=True, check=False).returncode == 0
-    before, _, after = text.partition("until removed")
-    assert "delete pod" not in before
-    assert TARGET.flag.path not in before
-    assert after.count("delete pod kube-etcd-1") == (2 if volume.outlives_pod and not by_image else 1)
 
 
 @pytest.mark.parametrize(

@@ -54,12 +54,7 @@ def scripts_in(module: ModuleType) -> list[Script]:
 
 def scripts_by_hand() -> list[Script]:
     """Return the distinct instructions of the records of both procedures."""
-    variants = (
-        {},
-        {"in_place": True},
-        {"joins_by_itself": True},
-        {"volume_to_leave": "pv", "join_as_learner": False},
-    )
+    variants = ({}, {"in_place": True}, {"is_reconciled": True})
     places = {}
     for number, changes in enumerate(variants):
         for phase in Phase:

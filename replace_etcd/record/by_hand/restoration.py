@@ -1,0 +1,210 @@
+"""The commands of kubectl that restore the runbook's changes: the budget, the flag, the strategy and the cordon.
+
+They stop no pod that runs, and release no pod into a start script, which could delete the pod's data. Each command
+reads the state first, and so can be repeated. Whatever the commands leave, `take-over` and `start` restore.
+"""
+
+import json
+from shlex import join, quote
+
+from replace_etcd.kubernetes.edits.cordon import HOLDER_PREFIX
+from replace_etcd.kubernetes.edits.disruption_budget import INSTEAD_OF, TEMPORARY
+from replace_etcd.kubernetes.edits.patches import replaced, tested
+from replace_etcd.kubernetes.edits.stateful_set import restore_hooks
+from replace_etcd.kubernetes.objects import DisruptionBudget, Object
+from replace_etcd.kubernetes.pods.utility_pod import utility_pod_name
+from replace_etcd.models.record import TAKEN_BY_HAND, Record
+from replace_etcd.models.target import ReplacementTarget
+from replace_etcd.models.variants import ON_DELETE
+from replace_etcd.record.by_hand.shell import remark
+from replace_etcd.record.ownership import LONGEST_LEASE
+from replace_etcd.settings import Settings
+
+INTRODUCTION = (
+    "Optional, if you cannot run replace-etcd now: paste everything from ( to ) at once. It restores with kubectl what"
+    " is safe to restore, and says what it leaves to the last two commands."
+)
+PROGRAMS = (
+    "{range .spec.initContainers[*]}init;{end}{range .spec.containers[*]}{.command[0]}{.lifecycle};{end}"
+)
+ONLY_ETCD = "(/[^;]*/)?etcd;"
+"""Matches the `PROGRAMS` of a pod that has one container, no hook, and etcd itself as its command."""
+
+
+class Restoration:
+    """Builds the commands for one record."""
+
+    def __init__(self, record: Record, target: ReplacementTarget, settings: Settings) -> None:
+        self._record = record
+        self._target = target
+        self._settings = settings
+        self._kubectl = f"kubectl -n {quote(target.user_cluster)}"
+        self._stateful_set = f"statefulset {quote(target.stateful_set)}"
+
+    def script(self, *, frees_node: bool) -> str:
+        """Return the commands, if any, as one subshell, which stops at an error even if it is pasted."""
+        target = self._target
+        steps = []
+        if target.edit_policy.allows_edits:
+            waiting_pod = self._waiting_pod() if frees_node else []
+            steps += [*self._budget(), *self._flag(), *waiting_pod, *self._strategy()]
+        if frees_node and target.procedure.cordons_node:
+            steps += self._cordon()
+        if not steps:
+            return ""
+        return "\n".join(
+            [remark(INTRODUCTION), "(", "set -e", *self._functions(), *self._lock(), *steps, ")"]
+        )
+
+    def _functions(self) -> list[str]:
+        """Define the conditions. A condition is false if kubectl fails, so that nothing is changed then."""
+        generations = (
+            f"$(field {self._stateful_set} '{{.metadata.generation}} {{.status.observedGeneration}}')"
+        )
+        revision = f"$(field {self._stateful_set} '{{.status.updateRevision}}')"
+        return [
+            f'field() {{ {self._kubectl} get "$1" "$2" --ignore-not-found -o "jsonpath=$3"; }}',
+            f'is_observed() {{ both={generations} && [ "${{both% *}}" = "${{both#* }}" ]; }}',
+            f'is_current() {{ wanted={revision} && [ -n "$wanted" ] &&',
+            """  [ "$(field pod "$1" '{.metadata.labels.controller-revision-hash}')" = "$wanted" ]; }""",
+            """has_no_node() { [ "$(field pod "$1" '{.kind}{.spec.nodeName}')" = Pod ]; }""",
+            "stays_on_node() {",
+            """  field pod "$1" '{.spec.nodeName} {.metadata.deletionTimestamp}' | grep -q '. $'; }""",
+            f"runs_only_etcd() {{ field pod \"$1\" '{PROGRAMS}' | grep -Eqx '{ONLY_ETCD}'; }}",
+            'within_a_minute() { for _ in $(seq 60); do "$@" && return; sleep 1; done; return 1; }',
+        ]
+
+    def _lock(self) -> list[str]:
+        """Lock out every worker until the subshell ends (docs/contributors/fencing.md, rules 1 and 6)."""
+        record, name = self._record, quote(self._settings.record)
+        patch = f"{self._kubectl} patch configmap {name} --type=merge -p"
+        state = {"first_run_id": record.first_run_id, "phase": record.phase, "furthest": record.furthest}
+        lines = join(
+            word for key, value in state.items() for word in ("-e", f' "{key}": {json.dumps(value)},')
+        )
+        found = f"$(field configmap {name} '{{.data.record\\.json}}' | grep -cxF {lines})"
+        return [
+            remark(
+                "Keep replace-etcd from changing anything meanwhile, and wait until its last attempt has ended."
+            ),
+            f"unlock() {{ {patch} {_as_json({'data': {TAKEN_BY_HAND: None}})}; }}",
+            f"{patch} {_as_json({'data': {TAKEN_BY_HAND: 'somebody with kubectl'}})}",
+            "trap unlock EXIT",
+            f"sleep {LONGEST_LEASE.seconds}",
+            f'if [ "{found}" != {len(state)} ]; then',
+            "  echo 'The run has advanced: read these instructions again.' >&2; exit 1",
+            "fi",
+        ]
+
+    def _budget(self) -> list[str]:
+        backup = self._record.backup
+        if backup is None:
+            return []
+        pdb = f"pdb {quote(self._target.pdb)}"
+        create, undo = [], f"{self._kubectl} delete {pdb}"
+        if backup.manifest is not None:
+            create = [
+                f"[ -n \"$(field {pdb} '{{.kind}}')\" ] ||",
+                f"  printf %s {_as_json(backup.manifest)} | {self._kubectl} create -f -",
+            ]
+            # In a merge patch, null deletes our `maxUnavailable: 0` if the original had no such field.
+            spec = {"maxUnavailable": None} | DisruptionBudget(backup.manifest).spec
+            spec.pop("selector", None)
+            undo = f"{self._kubectl} patch {pdb} --type=merge -p {_as_json({'spec': spec})}"
+        is_ours = f"field {pdb} '{{.metadata.annotations}}' | grep -q {TEMPORARY}"
+        return [
+            remark("Restore the PodDisruptionBudget. Whatever somebody else has changed in it stays."),
+            *create,
+            f"if {is_ours} && [ \"$(field {pdb} '{{.spec.maxUnavailable}}')\" = 0 ]; then",
+            f"  {undo}",
+            "fi",
+            f"if {is_ours}; then {self._kubectl} annotate {pdb} {TEMPORARY}- {INSTEAD_OF}-; fi",
+        ]
+
+    def _flag(self) -> list[str]:
+        flag = self._target.flag
+        if flag.original == flag.existing:
+            return []
+        edit = [
+            tested(flag.path, flag.existing),
+            replaced(flag.path, flag.original),
+            replaced("/spec/updateStrategy", ON_DELETE),
+            *restore_hooks(flag),
+        ]
+        existing = quote(flag.existing.rstrip("\n"))  # as `$(...)` prints it
+        return [
+            remark("Restore --initial-cluster-state. With the strategy OnDelete, no pod restarts."),
+            f"flag=$(field {self._stateful_set} {_jsonpath(flag.path)})",
+            f'if [ "$flag" = {existing} ]; then',
+            f"  {self._patch(edit)}",
+            "fi",
+            "within_a_minute is_observed",
+        ]
+
+    def _waiting_pod(self) -> list[str]:
+        """Re-create a pod that has `existing`: with an empty directory, its listed member would forget its votes."""
+        target = self._target
+        if target.flag.original == target.flag.existing:
+            return []
+        replica = quote(target.replica)
+        return [
+            remark(f"If {target.replica} waits for a node with the edited template, create that pod again."),
+            f"if has_no_node {replica} && runs_only_etcd {replica} && ! is_current {replica}; then",
+            f"  {self._kubectl} delete pod {replica}",
+            f"  within_a_minute is_current {replica} || echo {quote(f'{target.replica} is not created yet.')}",
+            "fi",
+        ]
+
+    def _strategy(self) -> list[str]:
+        target = self._target
+        if target.update_strategy == ON_DELETE:
+            return []
+        are_current = " && ".join(f"is_current {quote(pod)}" for pod in target.member_pods)
+        return [
+            remark("Restore the update strategy, unless a rollout would restart a pod."),
+            f"strategy=$(field {self._stateful_set} '{{.spec.updateStrategy.type}}')",
+            f'if [ "$strategy" = OnDelete ] && is_observed && {are_current}; then',
+            f"  {self._patch([replaced('/spec/updateStrategy', target.update_strategy)])}",
+            'elif [ "$strategy" = OnDelete ]; then',
+            "  echo 'The update strategy stays OnDelete, because a rollout would restart a pod.'",
+            "fi",
+        ]
+
+    def _cordon(self) -> list[str]:
+        target = self._target
+        node, holder = quote(target.node), f"{HOLDER_PREFIX}{target.user_cluster}"
+        holders = f"$(field node {node} '{{.metadata.annotations}}' | grep -o '{HOLDER_PREFIX}[^\":]*')"
+        are_safe = " && ".join(f"is_safe {quote(pod)}" for pod in target.member_pods)
+        stays = (
+            f"{target.node} stays cordoned, because a pod could start with a script that deletes its data."
+        )
+        return [
+            remark(
+                f"Uncordon {target.node} unless another run needs the cordon, or a start script would run."
+            ),
+            'is_safe() { stays_on_node "$1" || { is_current "$1" && runs_only_etcd "$1"; }; }',
+            f'if [ "{holders}" != {quote(holder)} ]; then',
+            f"  echo {quote(f'{target.node} stays as it is: this run is not the only holder of a cordon.')}",
+            f"elif {are_safe}; then",
+            f"  {self._kubectl} delete pod {quote(utility_pod_name(target, self._settings))} --ignore-not-found",
+            f"  kubectl uncordon {node}",
+            f"  kubectl annotate node {node} {quote(f'{holder}-')}",
+            "else",
+            f"  echo {quote(stays)}",
+            "fi",
+        ]
+
+    def _patch(self, operations: list[Object]) -> str:
+        guarded = [tested("/metadata/uid", self._target.stateful_set_uid), *operations]
+        return f"{self._kubectl} patch {self._stateful_set} --type=json -p {_as_json(guarded)}"
+
+
+def _as_json(value: object) -> str:
+    return quote(json.dumps(value))
+
+
+def _jsonpath(pointer: str) -> str:
+    """Convert a JSON pointer to a quoted JSONPath of kubectl."""
+    parts = [part.replace("~1", "/").replace("~0", "~") for part in pointer.strip("/").split("/")]
+    path = "".join(f"[{part}]" if part.isdigit() else "." + part.replace(".", r"\.") for part in parts)
+    return quote("{" + path + "}")
