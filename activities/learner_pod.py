@@ -44,7 +44,7 @@ from replace_etcd.runtime.gather import gather
 from replace_etcd.snapshot.in_pod import SnapshotInPod
 from replace_etcd.steps.step import FIRST, MONTH, step
 from replace_etcd.utility.examination import ContainerTrials, final_error
-from replace_etcd.utility.pod_of_run import delete_pod_of_run, is_left_over, is_ours, note_history
+from replace_etcd.utility.pod_of_run import delete_pod_of_run, is_left_over, is_ours
 from replace_etcd.utility.rehearsal import OTHER_PROCEDURE, Rehearsal
 
 SCHEDULED_SECONDS = 20.0
@@ -99,8 +99,6 @@ class LearnerPodActivities(Activities):
                 raise final_error(
                     target, failure if target.is_removed else failure.with_remedies(OTHER_PROCEDURE)
                 )
-            # If the volume may have the only copy of some writes, note in the record that the wipe keeps the data.
-            await note_history(attempt, input, ready)
         return ready
 
     @step(

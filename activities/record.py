@@ -195,7 +195,7 @@ async def _find_or_take_over(tools: Toolbox, input: FencedInput, wanted: Record)
     # The new record inherits the progress, such as the `furthest` phase reached. The undo of an unfinished restore
     # inherits nothing, because it has yet to switch the volumes back to their old data.
     is_undo = record.action is not wanted.action
-    lasting = {"furthest", "backup", "new_member_id", "learners", "histories_to_keep"}
+    lasting = {"furthest", "backup", "new_member_id", "learners"}
     kept = {} if is_undo else record.model_dump(include=lasting)
     inherited = Record.model_validate(wanted.model_dump() | kept)
     await tools.cluster.replace(CONFIG_MAP, config_map.with_fields({"data": record_data(tools, inherited)}))

@@ -26,7 +26,7 @@ from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.record.fence import fenced
 from replace_etcd.steps.step import FIRST, MONTH, step
 from replace_etcd.utility.examination import ContainerTrials
-from replace_etcd.utility.pod_of_run import delete_pod_of_run, is_left_over, is_ours, note_history
+from replace_etcd.utility.pod_of_run import delete_pod_of_run, is_left_over, is_ours
 
 READY_SECONDS = 90.0
 
@@ -67,10 +67,7 @@ class UtilityPodActivities(Activities):
                 manifest = utility_pod(target, self._tools.settings, run, generation, credentials)
                 pod = await lifecycle.create(self._tools, attempt, manifest)
             await lifecycle.until_started(self._tools, pod, READY_SECONDS)
-            ready = await ContainerTrials(self._tools).of(target, pod, input.fence.first_run_id)
-            # If the volume may have the only copy of some writes, note in the record that the wipe keeps the data.
-            await note_history(attempt, input, ready)
-        return ready
+            return await ContainerTrials(self._tools).of(target, pod, input.fence.first_run_id)
 
     @step(
         "delete the utility Pod",

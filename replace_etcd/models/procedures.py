@@ -1,8 +1,8 @@
 """The two procedures that replace a member: what each does to the cluster, and how that is described. No I/O.
 
 The preflight chooses `Runbook` or `InPlace` and stores the choice in the target; other code asks `target.procedure`.
-The steps of each procedure are in `workflows/replacement/`, and its script for a person is in `replace_etcd/record/`.
-Both packages select their code by the procedure's `name`. `Runbook` documents the attributes of both classes.
+The steps of each procedure are in `workflows/replacement/`, which selects them by the procedure's `name`.
+`Runbook` documents the attributes of both classes.
 """
 
 from collections.abc import Sequence

@@ -71,7 +71,7 @@ class Record(Successor):
 
     None if that is not known: the record was created again, or an earlier release has written it."""
     histories_to_keep: IfSet[list[str]] = []
-    """The IDs of the members whose data the run sets aside, so that the script by hand does not delete that data."""
+    """The IDs of the members whose data the run sets aside. Only releases up to 0.9.0 write and use this."""
     interrupted_workflow_id: str = ""
     interrupted_run_id: str = ""
     """Set if the janitor has the record: the interrupted run, by which people and the audit know the replacement."""

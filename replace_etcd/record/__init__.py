@@ -1,1 +1,1 @@
-"""The record, and what depends on it: the fence, the instructions for finishing by hand, and the Events."""
+"""The record, and what depends on it: the fence, the instructions for a person, and the Events."""

@@ -6,9 +6,9 @@ from replace_etcd.kubernetes.pods import lifecycle
 from replace_etcd.kubernetes.pods.utility_pod import RUN_LABEL
 from replace_etcd.models.errors import NotYet
 from replace_etcd.models.phase import Phase
-from replace_etcd.models.steps import LeftInPlace, StepInput, UtilityPodReady
+from replace_etcd.models.steps import LeftInPlace, StepInput
 from replace_etcd.models.target import UNSEEN, ReplacementTarget
-from replace_etcd.record.fence import Attempt, fenced
+from replace_etcd.record.fence import fenced
 from replace_etcd.steps.toolbox import Toolbox
 
 GONE_SECONDS = 60.0
@@ -50,12 +50,3 @@ async def _node_answers(tools: Toolbox, target: ReplacementTarget) -> bool:
         return False
     node = await tools.cluster.get(NODE, target.node)
     return node is None or node.is_ready
-
-
-async def note_history(attempt: Attempt, input: StepInput, ready: UtilityPodReady) -> None:
-    """Write into the record that the wipe sets the member's data aside, if the examination has decided so."""
-    if ready.keeps_history:
-        await attempt.take_if_deferred()
-        await attempt.write_down(
-            histories_to_keep=sorted({*attempt.record.histories_to_keep, input.target.member_id})
-        )

@@ -153,6 +153,5 @@ of_earlier_run = record(
     furthest=Phase.ADDING,
     backup=BACKUP,
     new_member_id="b2",
-    histories_to_keep=["b1"],
     until=NOW + timedelta(seconds=20),
 )

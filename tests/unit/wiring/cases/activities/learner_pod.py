@@ -12,7 +12,6 @@ from tests.unit.wiring.situations.replacement import (
     GATED,
     LEARNER_POD,
     OTHER,
-    READY,
     UTILITY,
     during,
     in_place,
@@ -84,9 +83,6 @@ CASES = [
             "the gate does not stop etcd": [answers({"gate.containers_past_the_gate": [ETCD]})],
             "a container fails": [answers({"gate.failed_containers": ["init"]})],
             "the Pod is not scheduled": [answers({"lifecycle.until": NotYet("no room")})],
-            "the volume has the only copy of some writes": [
-                answers({"ContainerTrials.of": READY.model_copy(update={"keeps_history": True})})
-            ],
             "the Pod has ended": [
                 answers({"lifecycle.until": GATED.with_fields({"status": {"phase": "Failed"}})})
             ],

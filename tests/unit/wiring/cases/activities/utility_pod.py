@@ -2,7 +2,7 @@
 
 from replace_etcd.kubernetes.cluster import POD
 from replace_etcd.models.phase import Phase
-from tests.unit.wiring.situations.replacement import GATED, READY, UTILITY, during, our_pod, resumed, utility
+from tests.unit.wiring.situations.replacement import GATED, UTILITY, during, our_pod, resumed, utility
 from tests.unit.wiring.world import answers, attempt, cases, put
 
 CASES = [
@@ -16,9 +16,6 @@ CASES = [
         also={
             "a retry": [attempt(2), utility],
             "an earlier run has left one": [resumed, our_pod(UTILITY, "uid-utility", "earlier")],
-            "the volume has the only copy of some writes": [
-                answers({"ContainerTrials.of": READY.model_copy(update={"keeps_history": True})})
-            ],
         },
         refused={
             "somebody's pod has the name": [attempt(2), our_pod(UTILITY, "uid-utility", "other")],
