@@ -325,7 +325,9 @@ class NodeActivities(Activities):
         async with fenced(self._tools, input, defer=True) as attempt:
             drain = Drain(self._tools, input, attempt)
             evicted = await drain.run()
-        return StepResult(note=f"evicted: {', '.join(evicted) or 'none'}", is_idle=not evicted)
+        spared = f"left with their local data: {', '.join(drain.spared)}" if drain.spared else ""
+        note = as_line(f"evicted: {', '.join(evicted) or 'none'}", spared)
+        return StepResult(note=note, is_idle=not (evicted or spared))
 
     @step(
         "wait until {target.replica} has terminated",

@@ -20,6 +20,7 @@ from replace_etcd.models.notice import WaitReason
 from replace_etcd.models.request import (
     Approval,
     ChosenProcedure,
+    DeletesLocalData,
     DrainMode,
     FreeText,
     Incident,
@@ -62,7 +63,7 @@ class FailedReplicasRequest(WithPdbMode):
     join_as: JoinAs = JoinAs.AUTO
     drain: DrainMode = DrainMode.REPLICA  # a drain of the node would evict other user clusters' replicas
     limits: Limits = Limits()
-    delete_emptydir_data: bool = True
+    delete_emptydir_data: DeletesLocalData = None
     force_drain: bool = False
     require_snapshot: bool = False
     new_volume: bool = False

@@ -52,6 +52,7 @@ def changes_of(plan: Plan) -> list[str]:
     elif begins_at in (Phase.PROTECTING, Phase.CLEANING):
         changes = target.procedure.describe_removal(target, _eviction(plan, target), removal)
         changes.append(f"{_emptying(target)}, then add a new member")
+        changes += _spared_pods(plan, target)
     elif begins_at is Phase.RESTORING and plan.resume and plan.resume.new_member_id:
         changes = [f"verify {target.replica}, which is a voter already"]
     else:
@@ -87,6 +88,12 @@ def _eviction(plan: Plan, target: ReplacementTarget) -> str:
     prefix = f"{target.user_cluster}/"
     others = [name.removeprefix(prefix) for name in evicted if name != prefix + target.replica]
     return f"{own}, and drain {target.node}: {_some_of(others)}" if others else own
+
+
+def _spared_pods(plan: Plan, target: ReplacementTarget) -> list[str]:
+    spared = [f"{pod.namespace}/{pod.name}" for pod in plan.drained if pod.stays_for_data]
+    why = "an eviction would delete the data in an emptyDir or an ephemeral volume"
+    return [f"leave {_some_of(spared)} on {target.node}: {why}"] if spared else []
 
 
 def _emptying(target: ReplacementTarget) -> str:

@@ -184,6 +184,9 @@ class Backup(Message):
     manifest: dict[str, Any] | None = None
 
 
+EMPTY_DIR_DATA, EPHEMERAL_DATA = "emptyDir data", "ephemeral volume"
+
+
 class DrainedPod(Message):
     """A pod on the failed replica's node, and whether the drain evicts it."""
 
@@ -197,6 +200,11 @@ class DrainedPod(Message):
     workload: Internal[str] = Field(default="", alias="typed_workload")
     """The controller that re-creates the pod under another name, such as `Deployment/web`; empty if there is none."""
     has_ended: Internal[bool] = Field(default=False, alias="typed_has_ended")
+
+    @property
+    def stays_for_data(self) -> bool:
+        """Whether the pod stays because its eviction would delete data."""
+        return self.reason in (EMPTY_DIR_DATA, EPHEMERAL_DATA)
 
 
 class Resume(Successor):

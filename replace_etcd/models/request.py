@@ -97,6 +97,15 @@ class Limits(Input):
     rejoin: Limit = timedelta(minutes=30)
 
 
+DeletesLocalData = Annotated[
+    bool | None,
+    Field(
+        description="for a pod with an emptyDir on a drained node: true evicts it, false refuses; by default it stays",
+        exclude_if=lambda deletes: deletes is None,  # workers up to release 0.9.0 refuse null
+    ),
+]
+
+
 class WithPdbMode(Input):
     """The base of requests with `pod_disruption_budget`, for which giving the default differs from omitting it.
 
@@ -158,7 +167,7 @@ class ReplacementRequest(WithPdbMode):
         exclude_if=lambda mode: mode is DrainMode.AUTO,  # workers of the first release do not know it
     )
     limits: Limits = Limits()
-    delete_emptydir_data: bool = True
+    delete_emptydir_data: DeletesLocalData = None
     force_drain: bool = False
     require_snapshot: bool = False
     new_volume: bool = Field(

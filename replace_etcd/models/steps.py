@@ -151,7 +151,7 @@ class SnapshotToCopy(Message):
 class DrainInput(StepInput):
     """The input of the drain."""
 
-    delete_emptydir_data: bool
+    delete_emptydir_data: bool | None
     force: bool
     skip_uids: list[str]
     approved: list[DrainedPod] | None = None

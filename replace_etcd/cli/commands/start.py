@@ -100,7 +100,11 @@ class PlanOptions:
     ] = None
     pod_disruption_budget: options.Pdb = None
     drain: options.Drain = None
-    keep_emptydir_data: Annotated[bool, "Refuse to evict pods with emptyDir volumes."] = False
+    delete_emptydir_data: Annotated[
+        bool,
+        "Also evict pods with emptyDir or ephemeral volumes, which deletes that data. Default: they stay.",
+    ] = False
+    keep_emptydir_data: Annotated[bool, "Refuse to drain a node that has pods with emptyDir volumes."] = False
     force_drain: Annotated[bool, "Also evict pods that no controller would re-create."] = False
     require_snapshot: Annotated[bool, "Refuse if no snapshot of a surviving member can be stored."] = False
     new_volume: Annotated[
@@ -175,6 +179,8 @@ def start(
     3 refused or declined, 4 rolled back, 5 cancelled, 6 left incomplete or interrupted.
     """
     fields = requests.fields_of(given, without=("all_failed", "keep_emptydir_data", "input_text"))
+    if given.keep_emptydir_data and given.delete_emptydir_data:
+        raise typer.BadParameter("give only one of --delete-emptydir-data and --keep-emptydir-data")
     if given.keep_emptydir_data:
         fields["delete_emptydir_data"] = False
     show = Show(watch=watch, as_json=as_json, verbose=verbose)

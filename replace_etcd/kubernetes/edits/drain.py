@@ -2,7 +2,8 @@
 
 The filters are kubectl's (https://github.com/kubernetes/kubectl/blob/master/pkg/drain/filters.go): finished pods are
 evicted, DaemonSet pods and mirror pods stay, and unmanaged pods and pods with emptyDir data need an explicit option.
-Unlike kubectl, the drain never evicts an etcd pod other than the failed pod, nor a worker of replace-etcd.
+Unlike kubectl, the drain never evicts an etcd pod other than the failed pod, nor a worker of replace-etcd. By default,
+a pod whose eviction would delete data does not block the drain, but stays on the node.
 """
 
 import asyncio
@@ -14,7 +15,7 @@ from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.kubernetes.shapes.hosted_etcd import is_etcd_pod
 from replace_etcd.models.errors import ClusterError, DrainBlocked, NotYet, OutcomeUnknown
 from replace_etcd.models.failure import Failure
-from replace_etcd.models.plan import DrainedPod
+from replace_etcd.models.plan import EMPTY_DIR_DATA, EPHEMERAL_DATA, DrainedPod
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.steps import DrainInput
 from replace_etcd.runs.approval import further_evictions, not_approved
@@ -35,14 +36,17 @@ JOB_MINUTES = 30 * 24 * 60
 LABELS = {"app": "replace-etcd-worker"}
 """The labels of the workers in `deploy/`."""
 IS_ETCD = Failure(cause="it is an etcd pod, too", remedies=[Remedy.of("use --drain replica")])
-HAS_DATA = Failure(cause="its emptyDir data would be lost", remedies=[Remedy.of("set delete_emptydir_data")])
+HAS_DATA = Failure(
+    cause="its emptyDir data would be lost",
+    remedies=[Remedy.of("omit --keep-emptydir-data to leave the pod, or use --delete-emptydir-data")],
+)
 IS_UNMANAGED = Failure(
     cause="no controller would re-create it", remedies=[Remedy.of("use --force-drain or --drain replica")]
 )
 
 
 def verdict(
-    pod: Pod, *, delete_emptydir_data: bool, force: bool, etcd_name: str
+    pod: Pod, *, delete_emptydir_data: bool | None, force: bool, etcd_name: str
 ) -> tuple[bool, str, Failure | None]:
     """Return (whether to evict the pod, why it stays, why it blocks the whole drain or None)."""
     owner = pod.controller
@@ -53,11 +57,20 @@ def verdict(
         return False, "DaemonSet pod", None
     if is_etcd_pod(pod, etcd_name):
         return False, "etcd pod", IS_ETCD
-    if any(volume.is_empty_dir for volume in pod.volumes) and not delete_emptydir_data and not finished:
-        return False, "emptyDir data", HAS_DATA
+    if not delete_emptydir_data and (data := _local_data(pod)):
+        return False, data, HAS_DATA if delete_emptydir_data is False and data == EMPTY_DIR_DATA else None
     if owner is None and not finished and not force:
         return False, "unmanaged", IS_UNMANAGED
     return True, "", None
+
+
+def _local_data(pod: Pod) -> str:
+    """Return the kind of data that is deleted with the pod. Once a pod has ended, only its claims still have data."""
+    if not pod.has_ended and any(volume.is_empty_dir for volume in pod.volumes):
+        return EMPTY_DIR_DATA
+    if any(volume.is_ephemeral or (volume.is_writable_csi and not pod.has_ended) for volume in pod.volumes):
+        return EPHEMERAL_DATA
+    return ""
 
 
 async def pods_on(tools: Toolbox, node: str) -> list[Pod]:
@@ -66,7 +79,7 @@ async def pods_on(tools: Toolbox, node: str) -> list[Pod]:
 
 
 async def drain_verdicts(
-    tools: Toolbox, pods: list[Pod], *, delete_emptydir_data: bool, force: bool, skip: set[str]
+    tools: Toolbox, pods: list[Pod], *, delete_emptydir_data: bool | None, force: bool, skip: set[str]
 ) -> tuple[list[DrainedPod], list[Failure]]:
     """Return the decision for each pod on the node, and the reasons that block the drain."""
     rows = []
@@ -109,6 +122,8 @@ class Drain:
         self._permit = permit
         self._listed: dict[str, Pod] = {}
         self._total = 0
+        self.spared: list[str] = []
+        """The pods that stay because of their data."""
         self._remaining: dict[str, str] = {}  # the pods that are not gone yet, and what each waits for
 
     async def run(self) -> list[str]:
@@ -132,6 +147,7 @@ class Drain:
         if forbidden:
             raise DrainBlocked(Failure.of(*forbidden))
         evicted = [row for row in rows if row.evict]
+        self.spared = [_name(row) for row in rows if row.stays_for_data]
         self._total = len(evicted)
         self._remaining = {_name(row): "to be evicted" for row in evicted}
         self._report()

@@ -51,6 +51,8 @@ class Volume(View):
     is_read_only_claim = flag("persistentVolumeClaim.readOnly")
     is_ephemeral = exists("ephemeral")
     is_empty_dir = exists("emptyDir")
+    _is_inline_csi = exists("csi")
+    _is_read_only_csi = flag("csi.readOnly")
     medium = text("emptyDir.medium")
     size_limit = text("emptyDir.sizeLimit")
     is_host_path = exists("hostPath")
@@ -59,6 +61,11 @@ class Volume(View):
     secret = one(MountedSecret, "secret")
     config_map = one(MountedKeys, "configMap")
     projections = many(Projection, "projected.sources")
+
+    @property
+    def is_writable_csi(self) -> bool:
+        """Whether this is a CSI ephemeral volume in which the pod can store data."""
+        return self._is_inline_csi and not self._is_read_only_csi
 
     @property
     def source_type(self) -> str:

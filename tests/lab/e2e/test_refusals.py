@@ -136,7 +136,9 @@ async def what_is_no_reason_to_refuse_is_a_warning(harness: ActivityHarness, tmp
         there_is(harness, "pods", alone, OTHER_NAMESPACE),
     ):
         await until_blocked(harness)
-        plan = await harness.plan({"snapshot_dir": tmp_path}, require_snapshot=True, force_drain=True)
+        plan = await harness.plan(
+            {"snapshot_dir": tmp_path}, require_snapshot=True, force_drain=True, delete_emptydir_data=True
+        )
     assert plan.target is not None, plan.refusals
     assert said_of(plan, "no upgrade")[0] is WARN
     assert said_of(plan, "snapshot")[0] is OK

@@ -76,6 +76,18 @@ def test_each_option_sets_its_field(
     }
 
 
+@pytest.mark.parametrize(("options", "sent"), [([], None), (["--delete-emptydir-data"], True)])
+def test_emptydir_data_is_deleted_only_on_request(
+    monkeypatch: pytest.MonkeyPatch, options: list[str], sent: bool | None
+) -> None:
+    assert sent_by(monkeypatch, "start", "--user-cluster", "a", *options).get("delete_emptydir_data") is sent
+
+
+def test_emptydir_data_cannot_be_both_kept_and_deleted() -> None:
+    result = CliRunner().invoke(app, ["start", "-n", "a", "--delete-emptydir-data", "--keep-emptydir-data"])
+    assert (result.exit_code, "give only one of" in result.output) == (2, True)
+
+
 def test_options_take_precedence_over_the_input() -> None:
     given = requests.read_input('{"user_cluster": "user-cluster-1", "reason": "disk", "incident": "INC-1"}')
     request = requests.build_request(given, {"incident": "INC-2", "reason": None})

@@ -1,6 +1,8 @@
 """Which pods a drain evicts, and what happens when an eviction fails."""
 
 import asyncio
+from datetime import UTC, datetime
+from functools import partial
 from typing import Any
 
 import pytest
@@ -10,7 +12,11 @@ from replace_etcd.kubernetes.edits import drain
 from replace_etcd.kubernetes.edits.drain import MIRROR, Drain, drain_verdicts, verdict
 from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.models.errors import ClusterError, DrainBlocked, OutcomeUnknown
+from replace_etcd.models.failed_replicas import FailedReplica, FailedReplicasRequest
+from replace_etcd.models.overview import changes_of
 from replace_etcd.models.phase import Phase
+from replace_etcd.models.plan import Plan
+from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.steps import DrainInput, Fence
 from replace_etcd.record.fence import Attempt
 from replace_etcd.settings import Settings
@@ -43,7 +49,7 @@ def pod(
         (pod(annotations={MIRROR: "x"}), False, ""),
         (pod(), False, "--force-drain"),
         (pod(phase="Failed"), True, ""),
-        (pod(ownerReferences=MANAGED, volumes=SCRATCH), False, "delete_emptydir_data"),
+        (pod(ownerReferences=MANAGED, volumes=SCRATCH), False, "--delete-emptydir-data"),
         (pod(ownerReferences=MANAGED, volumes=SCRATCH, phase="Succeeded"), True, ""),
         (pod(name="kube-etcd-2", ownerReferences=MANAGED), False, "--drain replica"),
     ],
@@ -56,6 +62,54 @@ def test_pods_are_filtered_as_by_kubectl_drain(subject: Pod, evict: bool, forbid
 
 def test_options_allow_evicting_unmanaged_pods_and_pods_with_emptydir_data() -> None:
     assert verdict(pod(volumes=SCRATCH), delete_emptydir_data=True, force=True, etcd_name="kube-etcd")[0]
+
+
+@pytest.mark.parametrize(
+    "request_type", [partial(ReplacementRequest, user_cluster="a"), FailedReplicasRequest]
+)
+@pytest.mark.parametrize(
+    "source",
+    [
+        {"emptyDir": {}},
+        {"emptyDir": {"medium": "Memory"}},
+        {"ephemeral": {"volumeClaimTemplate": {}}},
+        {"csi": {"driver": "scratch.example.com"}},
+    ],
+)
+async def test_by_default_a_pod_with_local_data_stays_and_the_plan_names_it(request_type, source) -> None:
+    volumes = [{"name": "data", **source}]
+    neighbour = pod(namespace="tenant", uid="1", ownerReferences=MANAGED, volumes=volumes)
+    tools = Toolbox(FakeNode(), Settings(), TemporalIdentity("c", "n"), None)
+    deletes = request_type().delete_emptydir_data
+    rows, forbidden = await drain_verdicts(
+        tools, [neighbour], delete_emptydir_data=deletes, force=True, skip=set()
+    )
+    assert ([row.evict for row in rows], forbidden) == ([False], [])
+    changes = changes_of(Plan(checks=[], actions=[], drained=rows, target=TARGET, made_at=datetime.now(UTC)))
+    assert any(each.startswith("leave tenant/web-1 on") and "emptyDir" in each for each in changes)
+    assert verdict(neighbour, delete_emptydir_data=True, force=False, etcd_name="kube-etcd")[0]
+
+
+@pytest.mark.parametrize(
+    ("phase", "source", "evict"),
+    [
+        ("Running", {"csi": {"driver": "secrets-store.csi.k8s.io", "readOnly": True}}, True),
+        ("Succeeded", {"emptyDir": {}}, True),
+        ("Succeeded", {"ephemeral": {"volumeClaimTemplate": {}}}, False),
+    ],
+)
+def test_pod_stays_only_if_its_eviction_would_delete_data(phase, source, evict) -> None:
+    neighbour = pod(phase=phase, ownerReferences=MANAGED, volumes=[{"name": "data", **source}])
+    assert verdict(neighbour, delete_emptydir_data=None, force=False, etcd_name="kube-etcd")[0] is evict
+
+
+@pytest.mark.parametrize("given", [{}, {"delete_emptydir_data": True}, {"delete_emptydir_data": False}])
+def test_choice_about_local_data_survives_storing_and_reaches_each_replica_of_a_fleet(given) -> None:
+    stored = FailedReplicasRequest(**given).model_dump_json()
+    replica = FailedReplica(user_cluster="a", stateful_set="etcd")
+    child = FailedReplicasRequest.model_validate_json(stored).replacement_of(replica)
+    received = ReplacementRequest.model_validate_json(child.model_dump_json())
+    assert received.delete_emptydir_data is given.get("delete_emptydir_data")
 
 
 def test_no_option_allows_evicting_another_etcd_pod() -> None:
@@ -111,6 +165,16 @@ async def run_drain(*names: str, approved=None) -> None:
         approved=approved,
     )
     await Drain(tools, input, AttemptWithLock(tools, input)).run()
+
+
+async def test_pod_with_local_data_that_has_come_since_the_plan_stays_and_is_named() -> None:
+    node = FakeNode()
+    node._pods = [pod(namespace="tenant", uid="1", ownerReferences=MANAGED, volumes=SCRATCH)]
+    tools = Toolbox(node, Settings(), TemporalIdentity("c", "n"), None)  # type: ignore[arg-type]
+    fence = Fence(workflow_id="w", first_run_id="r", run_id="r", generation=1, phase=Phase.DRAINING)
+    input = DrainInput(target=TARGET, fence=fence, delete_emptydir_data=None, force=False, skip_uids=[])
+    draining = Drain(tools, input, AttemptWithLock(tools, input))
+    assert (await draining.run(), node.asked, draining.spared) == ([], [], ["tenant/web-1"])
 
 
 async def test_a_failed_drain_leaves_no_eviction_running() -> None:
