@@ -18,8 +18,12 @@ RELEASED = {
     release: {path.stem: json.loads(path.read_text()) for path in (SURFACE / release).iterdir()}
     for release in RELEASES
 }
-CORRECTED = ('> drain > by default "node"', '> pod_disruption_budget > by default "delete"')
-"""Defaults that the schemas up to 0.4.0 state wrongly: a request with such a value differs from one without it."""
+CORRECTED = (
+    '> drain > by default "node"',
+    '> pod_disruption_budget > by default "delete"',
+    "> delete_emptydir_data > by default true",
+)
+"""Defaults of earlier schemas that no longer apply: a request with such a value differs from one without it."""
 REUSED = {"0.1.0": "removed or renamed: schemas > Replacement > "}
 """Since 0.3.0, that name belongs to another schema. The routes still compare the fields of the schema of 0.1.0."""
 DELETED = ("replace_etcd.by_hand.", "replace_etcd.record.by_hand.")
