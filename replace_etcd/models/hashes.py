@@ -1,4 +1,4 @@
-"""What a comparison of the members' data has read: a hash of everything, or a sample. No I/O."""
+"""What a comparison of the members' data has read: a hash of everything, every key, or a sample. No I/O."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -33,15 +33,19 @@ class Difference:
 
 @dataclass(frozen=True)
 class DataComparison:
-    """The result of comparing serving members. Only equal hashes prove that their data is equal."""
+    """The result of comparing serving members. Their data is equal only if it `is_complete` and has no difference."""
 
     pods: frozenset[str]
     difference: Difference | None = None
     agreement: str = ""
     """If there is no difference: a clause that says what was compared."""
     hashes: dict[str, HashKv] | None = None
-    """The hash of each pod's member; None if only a sample was compared, or if the revisions differ."""
+    """The hash of each pod's member; None if the database is too large for a hash, or if the revisions differ."""
     has_history: bool = True
     """False if the members are known to be compacted at their newest revision."""
     why_incomplete: str = ""
-    """If the revisions differ: the error that prevented a comparison of the members with equal revisions."""
+    """What has ended a comparison of every key. If the revisions differ: of the members with equal revisions."""
+    is_complete: bool = False
+    """Whether all the data was compared. A sample is never complete, and the first difference ends a read of ranges."""
+    is_out_of_time: bool = False
+    """Whether the time limit has ended the comparison, so that a longer limit may complete it."""

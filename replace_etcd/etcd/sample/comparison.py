@@ -60,12 +60,35 @@ async def _memory_limit_of(etcd: EtcdClient, place: Place, name: str) -> float:
     return usable_memory(pod, place.container)
 
 
+async def compare_logged_hashes(
+    etcd: EtcdClient, place: Place, statuses: Mapping[str, MemberStatus]
+) -> tuple[int, Difference | None]:
+    """Return the newest revision whose compaction hash is in every member's log, or 0, and the difference in that hash.
+
+    Members of different releases are not compared, because they may hash different rows.
+    """
+
+    async def logged_by(pod: str) -> dict[differences.Compaction, int]:
+        read = partial(etcd.tools.cluster.read_log, place.user_cluster, pod, place.container, lines=LOG_LINES)
+        return differences.logged_hashes((await answer_of(read)).value or "")
+
+    if len({status.version for status in statuses.values()}) > 1:
+        return 0, None
+    hashes = dict(zip(statuses, await gather(*map(logged_by, statuses)), strict=True))
+    compaction = differences.last_common_compaction(hashes.values())
+    if compaction is None:
+        return 0, None
+    revision, _ = compaction
+    numbers = {pod: logged[compaction] for pod, logged in hashes.items()}
+    return revision, differences.of_numbers("the hash logged at a compaction", numbers, revision)
+
+
 class _Sample:
     def __init__(
         self, etcd: EtcdClient, place: Place, statuses: Mapping[str, MemberStatus], memory: float
     ) -> None:
         self._memory = memory
-        self._cluster = etcd.tools.cluster
+        self._etcd = etcd
         self._place = place
         self._statuses = statuses
         self._readers = Readers(etcd, place, [*statuses])
@@ -106,7 +129,8 @@ class _Sample:
             if self._readers.room_for_values > self._readers.largest_value:
                 yield await self._compare_from(start)
 
-        yield await self._compare_logged_hashes()
+        self._hashed_until, difference = await compare_logged_hashes(self._etcd, self._place, self._statuses)
+        yield difference
 
     def agreement(self) -> str:
         """Describe what was compared and found equal."""
@@ -193,25 +217,6 @@ class _Sample:
     def _compare_range(self, pages: Mapping[str, KeyPage], revision: int) -> Difference | None:
         self._keys.update(version.key for page in pages.values() for version in page.versions)
         return differences.of_versions({pod: page.versions for pod, page in pages.items()}, revision)
-
-    async def _compare_logged_hashes(self) -> Difference | None:
-        """Compare the hashes in the members' logs, unless their releases differ and so may hash different rows."""
-        if len({status.version for status in self._statuses.values()}) > 1:
-            return None
-        hashes = dict(
-            zip(self._statuses, await gather(*map(self._logged_hashes, self._statuses)), strict=True)
-        )
-        compaction = differences.last_common_compaction(hashes.values())
-        if compaction is None:
-            return None
-        self._hashed_until, _ = compaction
-        numbers = {pod: logged[compaction] for pod, logged in hashes.items()}
-        return differences.of_numbers("the hash logged at a compaction", numbers, self._hashed_until)
-
-    async def _logged_hashes(self, pod: str) -> dict[differences.Compaction, int]:
-        place = self._place
-        read = partial(self._cluster.read_log, place.user_cluster, pod, place.container, lines=LOG_LINES)
-        return differences.logged_hashes((await answer_of(read)).value or "")
 
 
 def _count_in(pages: Mapping[str, KeyPage]) -> int:

@@ -32,14 +32,24 @@ KEPT_FOR_KEYS = 2**18
 """The part of the budget that no value may use."""
 HASHED = "#"
 """Marks a value's SHA-256, and does not occur in Base64."""
-# Runs the command, replaces each long value in its JSON with the hash, and keeps its exit code.
-HASH_VALUES = rf"""
+
+
+def filtered_by(program: str) -> str:
+    """Return a shell script that runs its arguments, filters their output with awk, and keeps their exit code.
+
+    If the image lacks awk or `sha256sum`, the output is not filtered.
+    """
+    return f"""
 for tool in awk sha256sum; do command -v $tool >/dev/null || exec "$@"; done
-{{ {{ {{ "$@"; echo $? >&3; }} | awk 'BEGIN {{ RS = "\""; ORS = ""; hash = "sha256sum | (read sum _; printf %s $sum)" }}
+{{ {{ {{ "$@"; echo $? >&3; }} | awk '{program}' >&4; }} 3>&1 | {{ read -r code; exit "$code"; }}; }} 4>&1
+"""
+
+
+HASH_VALUES = filtered_by(rf"""BEGIN {{ RS = "\""; ORS = ""; hash = "sha256sum | (read sum _; printf %s $sum)" }}
 NR > 1 {{ print "\"" }}
 name == "value" && last == ":" && length($0) > 256 {{ print "{HASHED}"; fflush(); print | hash; close(hash); $0 = "" }}
-{{ print; name = last; last = $0 }}' >&4; }} 3>&1 | {{ read -r code; exit "$code"; }}; }} 4>&1
-"""
+{{ print; name = last; last = $0 }}""")
+"""Replaces each long value in the JSON of `etcdctl` with its hash."""
 
 
 class TooLarge(NotYet):
@@ -175,12 +185,17 @@ class Readers:
         raise CommandFailed(f"etcdctl {question[0]} for {pod}", answer.exit_code, said)
 
     def _version_of(self, item: dict[str, Any]) -> Version:
-        value = item.get("value", "")
-        self.largest_value = max(self.largest_value, len(value))
-        if not value.startswith(HASHED):
-            value = HASHED + hashlib.sha256(value.encode()).hexdigest()
-        if not re.fullmatch(HASHED + "[0-9a-f]{64}", value):
-            raise NotYet("sha256sum has failed in a member's pod")
-        content = [value, *(item.get(name) for name in ("lease", "version", "create_revision"))]
-        digest = hashlib.sha256(json.dumps(content).encode()).digest()
-        return Version(base64.b64decode(item.get("key", "")), item.get("mod_revision", 0), digest)
+        self.largest_value = max(self.largest_value, len(item.get("value", "")))
+        return version_of(item)
+
+
+def version_of(item: dict[str, Any]) -> Version:
+    """Reduce a key of the JSON of `etcdctl`, whose value may be hashed already."""
+    value = item.get("value", "")
+    if not value.startswith(HASHED):
+        value = HASHED + hashlib.sha256(value.encode()).hexdigest()
+    if not re.fullmatch(HASHED + "[0-9a-f]{64}", value):
+        raise NotYet("sha256sum has failed in a member's pod")
+    content = [value, *(item.get(name) for name in ("lease", "version", "create_revision"))]
+    digest = hashlib.sha256(json.dumps(content).encode()).digest()
+    return Version(base64.b64decode(item.get("key", "")), item.get("mod_revision", 0), digest)
