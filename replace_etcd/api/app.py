@@ -65,7 +65,7 @@ def build(services: Services) -> FastAPI:
         default_response_class=_PublicJson,
     )
     app.state.services = services
-    app.state.sessions = Sessions(services.tokens, services.settings.session_hours)
+    app.state.sessions = Sessions(services.tokens, services.settings.session_hours, audit=services.audit)
     app.state.surveys = health.RecentSurveys()
     app.state.readiness = probes.ReadinessCheck(services)
     for router in ROUTERS:

@@ -18,6 +18,7 @@ from replace_etcd.api.tokens import PREFIX, Role, Token, TokenFile
 # These need no token: probes, metrics, the OpenAPI description, and the webhook whose body is signed.
 OPEN_PATHS = frozenset({"/healthz", "/readyz", "/metrics", "/openapi.json", "/v1/webhooks/pagerduty"})
 LOGIN = "/login"
+LOGOUT = "/logout"
 CODEC = "/v1/codec"
 REALM = 'realm="replace-etcd", charset="UTF-8"'
 
@@ -35,14 +36,15 @@ class Caller:
         return bool(self.token.roles & set(roles))
 
 
-def authenticate(scope: Scope, tokens: TokenFile, sessions: Sessions) -> Caller | None:
+async def authenticate(scope: Scope, tokens: TokenFile, sessions: Sessions) -> Caller | None:
     """The owner of the session or the token in the request; None if the request has neither.
 
     A session counts only for the pages and the codec: the JSON routes have no protection against other sites.
     """
     if is_page(scope["path"]) or is_codec(scope["path"]):
         is_bearer = Headers(scope=scope).get("authorization", "").lower().startswith("bearer ")
-        if not is_bearer and (session := sessions.find(HTTPConnection(scope).cookies.get(COOKIE, ""))):
+        cookie = HTTPConnection(scope).cookies.get(COOKIE, "")
+        if not is_bearer and (session := await sessions.find(cookie)):
             return Caller(session.token.name, session.token, session.form_key)
     secret = _secret(Headers(scope=scope), scope)
     token = tokens.find(secret) if secret else None
@@ -50,16 +52,15 @@ def authenticate(scope: Scope, tokens: TokenFile, sessions: Sessions) -> Caller 
 
 
 def _secret(headers: Headers, scope: Scope) -> str | None:
-    """The bearer token, or the password of a browser.
+    """The bearer token, or the password of a program that reads a page or uses the codec.
 
-    A browser also sends the password when another site makes the request. So the password is accepted only for reading
-    pages, and for the codec, which changes nothing and whose responses only the Web UI can read.
+    A browser's password never counts: a browser remembers the password, and keeps sending it after the sign-out.
     """
     scheme, _, value = headers.get("authorization", "").partition(" ")
     if scheme.lower() == "bearer":
         return value.strip()
     accepts_password = (scope["method"] == "GET" and is_page(scope["path"])) or is_codec(scope["path"])
-    if scheme.lower() == "basic" and accepts_password:
+    if scheme.lower() == "basic" and accepts_password and not is_browser(headers):
         try:
             return base64.b64decode(value.strip(), validate=True).decode().partition(":")[2]
         except (binascii.Error, UnicodeDecodeError):
@@ -85,6 +86,19 @@ def unauthenticated(path: str, scope: Scope | None = None) -> Problem:
     if scope and (secret := _secret(Headers(scope=scope), scope)):
         detail = why_rejected(secret)
     return Problem(401, "unauthenticated", detail, headers={"WWW-Authenticate": f"{scheme} {REALM}"})
+
+
+def is_browser(headers: Headers) -> bool:
+    """Whether a browser has sent the request, also for a download or from a script.
+
+    Java's client accepts `text/html`, too, and PowerShell calls itself Mozilla. But only browsers name Gecko, as in
+    "like Gecko". Over plain HTTP, a browser omits `Sec-Fetch-Site`.
+    """
+    return (
+        "Gecko" in headers.get("user-agent", "")
+        or "application/xhtml+xml" in headers.get("accept", "")
+        or "sec-fetch-site" in headers
+    )
 
 
 def is_codec(path: str) -> bool:

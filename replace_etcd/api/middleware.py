@@ -16,6 +16,7 @@ from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from replace_etcd.api.authentication import (
     LOGIN,
+    LOGOUT,
     OPEN_PATHS,
     Caller,
     authenticate,
@@ -119,7 +120,7 @@ class ApiMiddleware:
 
     async def _handle(self, scope: Scope, receive: Receive, send: Send) -> None:
         try:
-            self._admit(scope)
+            await self._admit(scope)
             body = await self._read_body(scope, receive)
         except Problem as problem:
             self._metrics.turned_away.labels(problem.kind).inc()
@@ -128,15 +129,15 @@ class ApiMiddleware:
             raise
         await self._app(scope, _BufferedBody(body, receive), send)
 
-    def _admit(self, scope: Scope) -> None:
+    async def _admit(self, scope: Scope) -> None:
         """Authenticate the request and apply the rate limit: per token, or per address if there is no valid token."""
-        caller = authenticate(scope, self._tokens, self._sessions)
+        caller = await authenticate(scope, self._tokens, self._sessions)
         scope.setdefault("state", {})["caller"] = caller
         seconds = self._seconds_to_wait(caller, scope)
         if seconds and scope["path"] != ALIVE:
             why = f"too many requests; try again in {seconds} s"
             raise Problem(429, "too-many-requests", why, headers={"Retry-After": str(seconds)})
-        if caller is None and scope["path"] not in (*OPEN_PATHS, LOGIN):
+        if caller is None and scope["path"] not in (*OPEN_PATHS, LOGIN, LOGOUT):
             raise unauthenticated(scope["path"], scope)
 
     def _seconds_to_wait(self, caller: Caller | None, scope: Scope) -> int:

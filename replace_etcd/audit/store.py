@@ -7,7 +7,7 @@ from typing import Self
 
 from sqlalchemy import select
 
-from replace_etcd.audit import chain, events, idempotency, queries, schema
+from replace_etcd.audit import chain, events, queries, schema, sessions
 from replace_etcd.audit.idempotency import KeyConflict, KeyEntry
 from replace_etcd.audit.queries import BadCursor
 from replace_etcd.audit.schema import AuditUnavailable
@@ -19,8 +19,8 @@ from replace_etcd.temporal.admin_clusters import belongs_to_another_admin_cluste
 __all__ = ["AuditStore", "AuditUnavailable", "BadCursor", "KeyConflict", "KeyEntry"]
 
 
-class AuditStore(queries.Queries, idempotency.IdempotencyKeys):
-    """The events of all replacements, and the API's idempotency keys."""
+class AuditStore(queries.Queries, sessions.ListedSessions):
+    """The events of all replacements, and the API's idempotency keys and sessions."""
 
     @classmethod
     def open(cls, url: str) -> Self:

@@ -40,10 +40,15 @@ Form = Annotated[dict[str, str], Depends(_form)]
 """The fields of a form that needs no session."""
 
 
-async def _session_form(form: Form, caller: Reader) -> dict[str, str]:
-    if not (caller.form_key and hmac.compare_digest(form.get("key", "").encode(), caller.form_key.encode())):
+def must_be_of_session(form: dict[str, str], form_key: str) -> None:
+    """Raise 403 unless the form has the session's key."""
+    if not (form_key and hmac.compare_digest(form.get("key", "").encode(), form_key.encode())):
         why = "nothing was done, because the form is not of this session; open the page again"
         raise Problem(403, "other-site", why)
+
+
+async def _session_form(form: Form, caller: Reader) -> dict[str, str]:
+    must_be_of_session(form, caller.form_key)
     return form
 
 

@@ -7,18 +7,21 @@ from typing import Any
 import structlog
 from fastapi import APIRouter, Request, Response
 
-from replace_etcd.api.authentication import LOGIN, Reader, why_rejected
+from replace_etcd.api.authentication import LOGIN, LOGOUT, why_rejected
+from replace_etcd.api.problems import Problem
 from replace_etcd.api.services import InjectedServices, Services
-from replace_etcd.api.sessions import COOKIE, Sessions
-from replace_etcd.api.site.forms import Form, SessionForm
+from replace_etcd.api.sessions import COOKIE, ONLY_IN_ITS_PROCESS, Cookie, Sessions
+from replace_etcd.api.site.forms import Form, must_be_of_session
 from replace_etcd.api.site.render import page, redirect
 from replace_etcd.api.tokens import Role
 
 # Only the site's own pages: a browser reads `//host` and `/\host` as another host.
 OWN_PAGE = re.compile(r"/(replacements(/[\w.%~-]+){0,2}|etcd-clusters)(\?[!-~]*)?", re.ASCII)
 SESSION_ENDED = (
-    "Your session has ended: it has expired, or its token was revoked. Sign in with a valid token."
+    "Your session has ended: it has expired, its token was revoked, or the audit cannot confirm it."
+    " Sign in with a valid token."
 )
+NOT_KNOWN_HERE = f"Your session is not valid here: {ONLY_IN_ITS_PROCESS}. Sign in again."
 NEEDS_READ = "This token lacks the role read. Ask for a token with that role."
 router = APIRouter()
 
@@ -27,7 +30,9 @@ router = APIRouter()
 async def login_page(request: Request, next: str = "/") -> Response:
     """The form, also for a browser that is signed in, so that a second person can use it."""
     has_ended = COOKIE in request.cookies and request.state.caller is None
-    return page(request, "login.html", next=_own_page(next), refusal=SESSION_ENDED if has_ended else "")
+    cookie = _cookie_of(request)
+    why = NOT_KNOWN_HERE if cookie and cookie.is_local else SESSION_ENDED
+    return page(request, "login.html", next=_own_page(next), refusal=why if has_ended else "")
 
 
 @router.post(LOGIN)
@@ -41,20 +46,30 @@ async def sign_in(request: Request, services: InjectedServices, form: Form) -> R
         return page(request, "login.html", HTTPStatus.FORBIDDEN, next=wanted, refusal=refusal)
     structlog.get_logger().info("a browser has signed in", name=token.name)
     sessions: Sessions = request.app.state.sessions
+    try:
+        if earlier := _cookie_of(request):
+            await sessions.end(earlier.form_key)
+    except Problem as problem:
+        structlog.get_logger().warning("the browser's earlier session has not ended", reason=problem.detail)
+    cookie = await sessions.begin(token, secret)
     response = redirect(request, wanted)
-    response.set_cookie(COOKIE, sessions.begin(token, secret), sessions.seconds, **_flags(request, services))
+    response.set_cookie(COOKIE, cookie, sessions.seconds, **_flags(request, services))
     return response
 
 
-@router.post("/logout")
-async def sign_out(
-    request: Request, services: InjectedServices, caller: Reader, _form: SessionForm
-) -> Response:
-    """End the session."""
-    request.app.state.sessions.end(caller.form_key)
+@router.post(LOGOUT)
+async def sign_out(request: Request, services: InjectedServices, form: Form) -> Response:
+    """End the session, even if its cookie is not valid now: the token's line or the audit may come back."""
+    if cookie := _cookie_of(request):
+        must_be_of_session(form, cookie.form_key)
+        await request.app.state.sessions.end(cookie.form_key)
     response = redirect(request, LOGIN)
     response.delete_cookie(COOKIE, **_flags(request, services))
     return response
+
+
+def _cookie_of(request: Request) -> Cookie | None:
+    return Cookie.parse(request.cookies.get(COOKIE, ""))
 
 
 def _own_page(wanted: str) -> str:

@@ -16,7 +16,7 @@ from starlette.requests import Request
 from starlette.responses import HTMLResponse, RedirectResponse, Response
 from starlette.types import Scope
 
-from replace_etcd.api.authentication import LOGIN, is_page
+from replace_etcd.api.authentication import LOGIN, is_browser, is_page
 from replace_etcd.api.problems import Problem
 from replace_etcd.api.services import services
 from replace_etcd.api.settings import ApiSettings
@@ -25,10 +25,15 @@ from replace_etcd.runs.advice import repair_command
 from replace_etcd.runs.view import title_of
 
 SCRIPT = (files(__package__) / "templates" / "refresh.js").read_text(encoding="utf-8")
+UNCACHED = (files(__package__) / "templates" / "uncached.js").read_text(encoding="utf-8")
+HASHES = " ".join(
+    f"'sha256-{base64.b64encode(hashlib.sha256(script.encode()).digest()).decode()}'"
+    for script in (SCRIPT, UNCACHED)
+)
 HEADERS = {
     "Content-Security-Policy": (
         "default-src 'none'; style-src 'unsafe-inline'; img-src data:; connect-src 'self'; "
-        f"script-src 'sha256-{base64.b64encode(hashlib.sha256(SCRIPT.encode()).digest()).decode()}'; "
+        f"script-src {HASHES}; "
         "base-uri 'none'; form-action 'self'; frame-ancestors 'none'"
     ),
     "Referrer-Policy": "same-origin",  # with `no-referrer`, a form sends `Origin: null`
@@ -52,11 +57,11 @@ def redirect(request: Request, path: str) -> Response:
 
 def problem_response(problem: Problem, scope: Scope, settings: ApiSettings) -> Response:
     """The problem as a page if the client has asked for a page, otherwise as JSON."""
-    accepts, path = Headers(scope=scope).get("accept", ""), scope["path"]
-    if problem.status == HTTPStatus.UNAUTHORIZED and _uses_the_login(path, accepts):
+    headers, path = Headers(scope=scope), scope["path"]
+    if problem.status == HTTPStatus.UNAUTHORIZED and _uses_the_login(path, headers):
         query = "" if (wanted := _page_of(scope, problem)) == "/" else f"?{urlencode({'next': wanted})}"
         return RedirectResponse(f"{settings.root}{LOGIN}{query}", HTTPStatus.SEE_OTHER)
-    if not (is_page(path) and "text/html" in accepts):
+    if not (is_page(path) and "text/html" in headers.get("accept", "")):
         return problem.response()
     heading = HTTPStatus(problem.status).phrase
     variables = {"problem": problem, "heading": heading, "again": _page_of(scope, problem)}
@@ -65,16 +70,14 @@ def problem_response(problem: Problem, scope: Scope, settings: ApiSettings) -> R
     return response
 
 
-def _uses_the_login(path: str, accepts: str) -> bool:
+def _uses_the_login(path: str, headers: Headers) -> bool:
     """Whether a 401 redirects to the login page. Programs and spreadsheets get the challenge for a password instead."""
-    # `text/html` does not prove a browser: Java's client accepts that, too.
-    is_browser = "application/xhtml+xml" in accepts
-    return path == "/" or (is_browser and is_page(path) and not path.endswith(".csv"))
+    return path == "/" or (is_page(path) and is_browser(headers))
 
 
 def _page_of(scope: Scope, problem: Problem) -> str:
-    """Return the page that was requested, or for a form's address its page. A restored tab GETs a form's address."""
-    path = quote(f"/{scope['path'].lstrip('/')}")
+    """Return the page that was requested, or the page of a form or a download. A restored tab GETs a form's address."""
+    path = quote(f"/{scope['path'].lstrip('/')}").removesuffix(".csv")
     if scope["method"] != "GET" or problem.status == HTTPStatus.METHOD_NOT_ALLOWED:
         return path.rpartition("/")[0] or "/"
     return f"{path}?{scope['query_string'].decode('latin-1')}" if scope["query_string"] else path
@@ -90,6 +93,7 @@ def _page(
         "viewer": scope.get("state", {}).get("caller"),
         "now": now(),
         "script": SCRIPT,
+        "uncached": UNCACHED,
         "title_of": title_of,
         "repair_command": repair_command,
     }

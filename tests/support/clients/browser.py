@@ -24,7 +24,9 @@ async def chromium() -> AsyncIterator[Browser]:
     expect.set_options(timeout=WITHIN_MS)
     async with async_playwright() as playwright:
         browser = await playwright.chromium.launch(
-            executable_path=shutil.which("chromium"), args=["--no-sandbox", NO_OTHER_HOST]
+            executable_path=shutil.which("chromium"),
+            args=["--no-sandbox", NO_OTHER_HOST],
+            ignore_default_args=["--disable-back-forward-cache"],  # a person's browser has that cache
         )
         try:
             yield browser

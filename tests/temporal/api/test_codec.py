@@ -40,7 +40,6 @@ async def test_codec_encrypts_and_decrypts_for_the_decrypt_role(api):
 
 
 async def test_cors_allows_only_the_web_ui(api):
-    """The browser sends the password that it knows from a page of the API."""
     password = httpx.BasicAuth("whoever", api.secrets["operator"])
     asked = {"Access-Control-Request-Method": "POST", "Access-Control-Request-Headers": "x-namespace"}
     allowed = "access-control-allow-origin"

@@ -8,10 +8,20 @@ import pytest
 
 from replace_etcd.api import tokens
 from replace_etcd.api.sessions import COOKIE, Sessions
-from replace_etcd.api.tokens import TokenFile
 from tests.support.clients.site import BROWSER, Visitor, signed_in
 
 LINK = "/replacements?user_cluster=a&plans=true"
+PAGES = ("/", "/etcd-clusters", "/replacements", "/replacements.csv", "/replacements/a/audit", "/favicon.ico")
+BROWSERS = {
+    "link": {"Accept": BROWSER["Accept"]},
+    "download over TLS": {"Accept": "*/*", "Sec-Fetch-Site": "same-origin"},
+    "download without TLS": {"Accept": "*/*", "User-Agent": "Mozilla/5.0 (X11) Gecko/20100101 Firefox/140.0"},
+}
+PROGRAMS = {
+    "Java": {"Accept": "text/html, image/gif, */*"},
+    "PowerShell": {"User-Agent": "Mozilla/5.0 (Windows NT 10.0; en-US) PowerShell/7.4.6"},
+    "Node.js": {"Sec-Fetch-Mode": "cors"},
+}
 
 
 async def test_first_page_asks_for_the_login(api):
@@ -68,27 +78,101 @@ async def test_session_works_in_another_process_until_its_token_is_deleted(apis)
     assert (await other.open(LINK)).path.startswith("/login")
 
 
-async def test_logout_ends_the_session_also_for_a_copy_of_the_cookie(api):
-    ann, copy, second = await signed_in(api, "ann"), Visitor(api), await signed_in(api, "ann")
-    copy.http.cookies = dict(ann.http.cookies)
-    page = await ann.press(await ann.open(LINK), "Sign out")
-    assert (page.path, dict(ann.http.cookies)) == ("/login", {})
-    assert (await copy.open(LINK)).path.startswith("/login")
-    assert (await second.open(LINK)).path == LINK
+def with_cookie_of(visitor: Visitor, api) -> Visitor:
+    copy = Visitor(api)
+    copy.http.cookies = dict(visitor.http.cookies)
+    return copy
 
 
-def test_session_expires_and_cannot_be_made_from_the_file_of_tokens(tmp_path):
-    secret, token = tokens.new_token("ann", ["read"])
-    tokens.add(tmp_path / "tokens", token)
-    now = time.time()
-    sessions = Sessions(TokenFile(tmp_path / "tokens"), 12, clock=lambda: now)
-    cookie = sessions.begin(token, secret)
-    for wrong in (sessions.begin(token, token.digest), cookie[:-8], "", "ä.ö", "616e6e.ff", "a.b.c"):
-        assert sessions.find(wrong) is None
+async def opens(visitor: Visitor) -> bool:
+    return "Signed in as" in (await visitor.open("/nothing")).text
+
+
+async def read_only(apis) -> str:
+    """The URL of the audit for a process that cannot write to it."""
+    await apis.one().get("/replacements")
+    return f"{apis.audit.replace(':///', ':///file:')}?mode=ro&uri=true"
+
+
+async def test_cookie_that_has_signed_out_opens_nothing_in_any_process(apis):
+    first, other = apis.one(), apis.one()
+    ann, second = await signed_in(first, "ann"), await signed_in(first, "ann")
+    copies = [with_cookie_of(ann, api) for api in (first, other, apis.one())]
+    assert [await opens(copy) for copy in copies[:2]] == [True, True]
+    at_other = with_cookie_of(ann, other)
+    await at_other.press(await ann.open(LINK), "Sign out")
+    assert [await opens(copy) for copy in (*copies, second)] == [False, False, False, True]
+    for copy in copies:
+        assert (await copy.http.post("/v1/codec/decode", json={"payloads": []})).status_code == 401
+    page = await second.press(await second.open(LINK), "Sign out")
+    assert (page.path, dict(second.http.cookies)) == ("/login", {})
+
+
+async def test_sign_out_counts_while_the_token_is_missing_from_its_file(apis):
+    api = apis.one()
+    ann, lines = await signed_in(api, "ann"), apis.tokens_file.read_text()
+    page, copy = await ann.open(LINK), with_cookie_of(ann, api)
+    apis.tokens_file.write_text("")
+    await ann.press(page, "Sign out")
+    apis.tokens_file.write_text(lines)
+    assert not await opens(copy)
+
+
+async def test_sign_in_ends_the_session_whose_cookie_it_replaces(api):
+    ann = await signed_in(api, "ann")
+    copy = with_cookie_of(ann, api)
+    await ann.press(await ann.open("/login"), "Sign in", token=api.secrets["bob"])
+    assert [await opens(ann), await opens(copy)] == [True, False]
+
+
+@pytest.mark.parametrize("audit", ["absent", "read-only"])
+async def test_session_that_the_audit_cannot_store_exists_only_in_its_process(apis, audit):
+    url = "" if audit == "absent" else await read_only(apis)
+    api = apis.one(audit=url)
+    ann = await signed_in(api, "ann")
+    page, copy = await ann.open("/nothing"), with_cookie_of(ann, api)
+    elsewhere = with_cookie_of(ann, apis.one(audit=url))
+    assert await opens(copy)
+    assert "known only to the API process" in (await elsewhere.open("/")).text
+    refused = await elsewhere.press(page, "Sign out")
+    assert (refused.status, "you are not signed out" in refused.text.lower()) == (503, True)
+    await ann.press(page, "Sign out")
+    assert [await opens(copy), await opens(elsewhere)] == [False, False]
+
+
+async def test_process_that_cannot_change_the_audit_does_not_claim_a_sign_out(apis):
+    ann = await signed_in(apis.one(), "ann")
+    page = await ann.open(LINK)
+    for url, is_open in (("", False), (await read_only(apis), True)):
+        elsewhere = with_cookie_of(ann, apis.one(audit=url))
+        assert await opens(elsewhere) == is_open
+        refused = await elsewhere.press(page, "Sign out")
+        assert (refused.status, "you are not signed out" in refused.text.lower()) == (503, True)
+        assert "set-cookie" not in refused.response.headers, "the person can try again"
+
+
+async def test_other_site_cannot_sign_a_browser_out(api):
+    ann = await signed_in(api, "ann")
+    page = await ann.open(LINK)
+    assert (await ann.press(page, "Sign out", {"Sec-Fetch-Site": "same-site"})).status == 403
+    assert (await ann.press(page, "Sign out", key="")).status == 403
+    assert await opens(ann)
+
+
+async def test_session_expires_and_cannot_be_made_from_the_file_of_tokens(api):
+    secret, now = api.secrets["ann"], time.time()
+    token = api.services.tokens.find(secret)
+    sessions = Sessions(api.services.tokens, 12, clock=lambda: now, audit=api.services.audit)
+    cookie = await sessions.begin(token, secret)
+    for wrong in (await sessions.begin(token, token.digest), cookie[:-8], "", "ä.ö", "616e6e.ff", "a.b.c"):
+        assert await sessions.find(wrong) is None
     now += 12 * 3600 - 1
-    assert sessions.find(cookie).token == token
+    assert (await sessions.find(cookie)).token == token
     now += 2
-    assert sessions.find(cookie) is None
+    assert await sessions.find(cookie) is None
+    await sessions.begin(token, secret)
+    now -= 2
+    assert await sessions.find(cookie) is None, "a sign-in deletes the expired sessions from the audit"
 
 
 async def test_cookie_opens_no_json_route(api):
@@ -125,15 +209,32 @@ async def test_attempts_are_limited_and_block_nobody_who_is_signed_in(apis):
     assert (await ann.open(LINK)).status == 200
 
 
-async def test_programs_and_spreadsheets_are_still_asked_for_a_password(api):
-    for path, accepts in (
-        ("/replacements", "text/html, image/gif, */*"),
-        ("/replacements.csv", BROWSER["Accept"]),
-    ):
-        answer = await api.get(path, None, headers={"Accept": accepts})
-        assert (answer.status_code, answer.headers["www-authenticate"][:5]) == (401, "Basic")
+@pytest.mark.parametrize("headers", PROGRAMS.values(), ids=PROGRAMS)
+async def test_programs_and_spreadsheets_are_asked_for_a_password(api, headers):
     password = httpx.BasicAuth("", api.secrets["ann"])
-    assert (await api.get(LINK, None, auth=password, headers=BROWSER)).status_code == 200
+    for path in ("/replacements", "/replacements.csv"):
+        answer = await api.get(path, None, headers=headers)
+        assert (answer.status_code, answer.headers["www-authenticate"][:5]) == (401, "Basic")
+        assert (await api.get(path, None, auth=password, headers=headers)).status_code == 200
+
+
+@pytest.mark.parametrize("headers", BROWSERS.values(), ids=BROWSERS)
+async def test_browser_gets_the_sign_in_page_whatever_password_it_remembers(api, headers):
+    for password in (None, httpx.BasicAuth("", api.secrets["ann"])):
+        async with api.by(None, **headers) as http:
+            for path in PAGES:
+                answer = await http.get(path, auth=password)
+                assert (answer.status_code, answer.headers.get("location", "")[:6]) == (303, "/login"), path
+            answer = await http.post("/v1/codec/decode", json={"payloads": []}, auth=password)
+        assert (answer.status_code, answer.headers["www-authenticate"][:6]) == (401, "Bearer")
+    assert (await api.get("/replacements.csv", "ann", headers=headers)).status_code == 200
+
+
+async def test_sign_in_for_a_download_leads_to_the_list_with_the_same_filters(api):
+    ann, download = Visitor(api), LINK.replace("?", ".csv?")
+    page = await ann.press(await ann.open(download), "Sign in", token=api.secrets["ann"])
+    assert (page.path, "Download as CSV" in page.offers) == (LINK, True)
+    assert (await ann.http.get(download)).headers["content-type"].startswith("text/csv")
 
 
 async def test_errors_are_pages_that_lead_back(api):

@@ -80,6 +80,30 @@ async def test_every_page_fits_a_phone_and_a_desktop(browser, site, api, script,
 
 
 @pytest.mark.tier("ci")
+async def test_nothing_that_the_browser_remembers_opens_a_page_after_the_sign_out(browser, api):
+    token = api.secrets["ann"]
+    async with listening(api.app) as site:
+        # This browser types the token into every password box.
+        page = await window(browser, DESKTOP, http_credentials={"username": "ann", "password": token})
+        await follow(page, f"{site}/replacements", token)
+        await page.context.clear_cookies()
+        await page.get_by_text("Filter and download").click()
+        await page.get_by_role("button", name="Download as CSV").click()
+        await page.get_by_label("Your token").fill(token)
+        await press(page, "Sign in")
+        await page.get_by_text("Filter and download").click()
+        async with page.expect_download() as started_download:
+            await page.get_by_role("button", name="Download as CSV").click()
+        assert (await started_download.value).suggested_filename == "replacements.csv"
+
+        await press(page, "Sign out")
+        await page.evaluate("history.back()")
+        await expect(page).to_have_url(re.compile(r"/login\?next="))
+        await page.goto(f"{site.replace('//', f'//ann:{token}@')}/replacements.csv")
+        await expect(page.get_by_label("Your token")).to_be_visible()
+
+
+@pytest.mark.tier("ci")
 async def test_refresh_shows_the_progress_and_keeps_what_is_typed(browser, site, api, script, user_cluster):
     script.block("drain_node")
     script.block("take_snapshot")

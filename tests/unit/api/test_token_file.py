@@ -49,26 +49,28 @@ def with_same_size_and_time(path):
         (with_same_size_and_time, "^$"),
     ],
 )
-def test_token_and_its_session_end_with_its_line_and_return_with_it(path, change, problem):
+async def test_token_and_its_session_end_with_its_line_and_return_with_it(path, change, problem):
     file = TokenFile(path)
     sessions = Sessions(file, hours=1)
-    cookie = sessions.begin(ANN, ANN_SECRET)
+    cookie = await sessions.begin(ANN, ANN_SECRET)
     change(path)
     assert re.search(problem, file.problem or "")
-    assert (sessions.find(cookie), file.find(ANN_SECRET)) == (None, None)
+    assert (await sessions.find(cookie), file.find(ANN_SECRET)) == (None, None)
 
     path.rmdir() if path.is_dir() else path.unlink(missing_ok=True)
     path.write_text(ANN.line)
-    assert (file.find(ANN_SECRET), sessions.find(cookie).token, file.problem) == (ANN, ANN, None)
+    assert (file.find(ANN_SECRET), (await sessions.find(cookie)).token, file.problem) == (ANN, ANN, None)
 
 
 @pytest.mark.parametrize("typo", [b"carl read", b"# caf\xe9", b"\0\0"])
-def test_beside_an_invalid_line_the_others_count_as_they_are_now(path, typo):
+async def test_beside_an_invalid_line_the_others_count_as_they_are_now(path, typo):
     running = TokenFile(path)
-    cookie = Sessions(running, hours=1).begin(ANN, ANN_SECRET)
+    sessions = Sessions(running, hours=1)
+    cookie = await sessions.begin(ANN, ANN_SECRET)
     path.write_bytes(b"\n".join([typo, ANN.line.replace(",start", "").encode(), BOB.line.encode()]))
+    assert (await sessions.find(cookie)).token.roles == {Role.READ}
     for file in (running, TokenFile(path)):
-        assert Sessions(file, hours=1).find(cookie).token.roles == {Role.READ}
+        assert file.find(ANN_SECRET).roles == {Role.READ}
         assert (file.find(BOB_SECRET), str(path) in file.problem) == (BOB, True)
 
 

@@ -5,7 +5,7 @@ import os
 import subprocess
 import threading
 from collections.abc import Callable
-from datetime import timedelta
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
@@ -229,6 +229,11 @@ def test_no_postgresql_role_can_change_appended_events(store: AuditStore, url: s
         as_reader.try_append()
     as_api.claim("other", "token", "digest", "w")
     as_api.release("other")
+    noon, evening = (datetime(2027, 1, 5, hour, tzinfo=UTC) for hour in (12, 18))
+    for digest, began in (("expired", noon), ("ended", evening), ("open", evening)):
+        as_api.add_session(digest, "ann", began, expired_before=began)
+    as_api.delete_session("ended")
+    assert list(filter(as_api.has_session, ("expired", "ended", "open"))) == ["open"]
     assert as_reader.verify().events == 5
     with pytest.raises(AuditUnavailable, match="permission denied"):
         as_reader.append(Run().whole())

@@ -54,7 +54,6 @@ async function refresh() {
 setInterval(refresh, 1000 * source.seconds);
 addEventListener("visibilitychange", refresh);
 addEventListener("input", ({ target }) => drafts.set(target.dataset.draft, target.value));
-addEventListener("pageshow", () => (isSent = false));
 addEventListener("submit", (event) => {
   if (isSent) event.preventDefault(); // a second touch would be rejected, and hide that the first was accepted
   isSent = true;
