@@ -21,6 +21,7 @@ from replace_etcd.kubernetes.objects import NotFound, Pod
 from replace_etcd.kubernetes.pods import gate, trial_pod
 from replace_etcd.kubernetes.pods.gated_pod import pod_with_utility_container
 from replace_etcd.kubernetes.pods.kept_data import ANY_KEPT, OLD_DATA, parse_listing, with_data
+from replace_etcd.kubernetes.pods.other_files import split_off_other_files
 from replace_etcd.kubernetes.pods.utility_pod import (
     CONTAINER,
     data_directory,
@@ -28,10 +29,10 @@ from replace_etcd.kubernetes.pods.utility_pod import (
     uses_data,
 )
 from replace_etcd.kubernetes.pods.wipe import (
-    DELETE_OLD_DATA,
     NOT_FOUND,
     REFUSALS,
     Mode,
+    deletion_command,
     old_data_directory,
     old_data_on_volume,
     why_not_wiped,
@@ -87,7 +88,7 @@ class DataDirectoryActivities(Activities):
         schedule_to_close_timeout=timedelta(minutes=30),
     )
     async def clean_data_directory(self, input: UtilityPodInput) -> LeftInPlace:
-        """Empty the data directory, including dot files, and verify that it is empty.
+        """Delete etcd's files, move all other files out of the data directory, and verify that it is empty.
 
         Idempotent: wiping an empty directory changes nothing, and every attempt first checks that no member uses it.
 
@@ -128,10 +129,11 @@ class DataDirectoryActivities(Activities):
             raise PreconditionFailed(why_not_wiped(answer).prefixed("nothing was deleted"))
         if answer.exit_code != 0:
             raise CommandFailed("emptying the data directory", answer.exit_code, answer.stderr)
-        kept = with_data(parse_listing(answer.stdout, target.replica))
+        described, others = split_off_other_files(answer.stdout, target.data_path, target.data_volume)
+        kept = with_data(parse_listing(described, target.replica))
         where = "".join(f"; its old data is in {each.path}" for each in kept)
         directory = "the data directory" if target.data_path == "." else target.data_path
-        return LeftInPlace(note=f"{directory} on {target.data_volume} is empty{where}", kept=kept)
+        return LeftInPlace.of(*others, note=f"{directory} on {target.data_volume} is empty{where}", kept=kept)
 
     async def _must_be_removed(self, input: UtilityPodInput) -> None:
         """Raise if the member is still listed. A member that somebody else has added may stay until it has data."""
@@ -239,7 +241,8 @@ class OldDataActivities(Activities):
             )
         if answer.exit_code != 0:
             return _not_deleted(target, why_not_wiped(answer))
-        return LeftInPlace(note=f"{old_data_on_volume(target)} is deleted", no_longer_kept=gone)
+        _, others = split_off_other_files(answer.stdout, target.data_path, target.data_volume)
+        return LeftInPlace.of(*others, note=f"{old_data_on_volume(target)} is deleted", no_longer_kept=gone)
 
     async def _delete(self, target: ReplacementTarget) -> CommandResult:
         """Delete the data from the new member's container or, if that fails, from a second Pod on the same node."""
@@ -259,18 +262,19 @@ class OldDataActivities(Activities):
         await trial_pod.delete_left_over(self._tools, trial_pod.trial_pod_name(settings), target.user_cluster)
         async with trial_pod.started(self._tools, trial_pod.trial_pod(beside, settings)) as second:
             trial_pod.must_run(second)
-            return await self._execute(second, CONTAINER, old_data_directory(target))
+            return await self._execute(
+                second, CONTAINER, deletion_command(target, old_data_directory(target))
+            )
 
     async def _delete_in_member(self, target: ReplacementTarget, pod: Pod) -> CommandResult | None:
         """Delete the data from etcd's container; None if it has no shell, or its data directory is not known."""
         try:
             directory = old_data_directory(target, data_directory_in_container(pod, target.container))
-            return await self._execute(pod, target.container, directory)
+            return await self._execute(pod, target.container, deletion_command(target, directory))
         except (NotFound, NotStarted, OutcomeUnknown):  # for a missing shell, containerd sends no exit code
             return None
 
-    async def _execute(self, pod: Pod, container: str, directory: str) -> CommandResult:
-        command = ["/bin/sh", "-c", DELETE_OLD_DATA, "sh", directory]
+    async def _execute(self, pod: Pod, container: str, command: list[str]) -> CommandResult:
         return await self._tools.cluster.execute(
             pod.namespace, pod.name, container, command, seconds=DELETE_SECONDS
         )

@@ -516,7 +516,7 @@ class RecoveryDataActivities(RecoveryActivities):
         start_to_close_timeout=timedelta(minutes=10),
         schedule_to_close_timeout=timedelta(minutes=15),
     )
-    async def delete_kept_data(self, input: PodsInput) -> StepResult:
+    async def delete_kept_data(self, input: PodsInput) -> LeftInPlace:
         """Delete the kept data that the plan lists. Idempotent: a missing directory counts as deleted.
 
         Every member has to serve: the approval may be hours old, and a member that has failed since may need that data.
@@ -525,8 +525,8 @@ class RecoveryDataActivities(RecoveryActivities):
             volumes = await gather(*(mount(self._tools, attempt, input.target, pod) for pod in input.pods))
             must_all_serve(input.pods, await ask_running_members(self._tools, input.target))
             await attempt.check_before_change()
-            await gather(*(volume.delete_kept_data() for volume in volumes))
-        return StepResult()
+            others = await gather(*(volume.delete_kept_data() for volume in volumes))
+        return LeftInPlace.of(*(statement for of_volume in others for statement in of_volume))
 
     async def _must_be_stopped(self, target: RecoveryTarget) -> None:
         """Raise `NoProgress` if etcd may run in any pod. Unless the target `keeps_pods`, no pod may exist at all."""

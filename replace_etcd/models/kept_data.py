@@ -6,6 +6,9 @@ from datetime import datetime
 from replace_etcd.models import Message
 from replace_etcd.models.in_words import enumerated, size_in_words
 
+OTHER_FILES = ".replace-etcd-other-files"
+"""The directory, beside the data directory, for the files that are not etcd's. No run deletes it."""
+
 
 class KeptDirectory(Message):
     """A directory in which a replacement or a recovery has kept a member's earlier data."""

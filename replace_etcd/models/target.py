@@ -158,6 +158,8 @@ class DataPart(Message):
     """The data directory, relative to the root of the volume."""
     log_path: IfSet[str] = ""
     """The directory of etcd's write-ahead log on the same volume, if it is outside `data_path`."""
+    inner_log_path: IfSet[str] = ""
+    """The directory of that log, if it is inside `data_path` but is not `member/wal`."""
     removal_marker: IfSet[str] = ""
     """A file on the volume that makes the image's start script delete the data. The wipe deletes this file, too."""
     member_id_file: IfSet[str] = ""

@@ -62,6 +62,7 @@ async def with_own_volume(tools: Toolbox, other: ReplacementTarget) -> Replaceme
         "node_hostname": "",
         "data_path": location.data_path,
         "log_path": location.log_path,
+        "inner_log_path": location.inner_log_path,
     }
     if isinstance(volume := location.volume, ClaimedVolume):
         claim = await _existing(tools, CLAIM, volume.name, other.user_cluster)

@@ -303,6 +303,7 @@ class ReplicaVolume:
     """Empty if the data is on no claim, or if the claim is gone."""
     pod_volume: PodVolume | None = None
     """The hostPath or emptyDir that has the data, if no claim has it."""
+    inner_log_path: str = ""
 
     @property
     def exists(self) -> bool:

@@ -57,7 +57,7 @@ def find_volume(manifest: Manifest, replica: str, claims: dict[str, Claim]) -> J
             "that volume must be a claim from a volumeClaimTemplate, a hostPath or an emptyDir",
         )
         return Judged(None, [Check.refuse("volume", str(error), remedy)])
-    volume = ReplicaVolume(location.data_path, location.log_path)
+    volume = ReplicaVolume(location.data_path, location.log_path, inner_log_path=location.inner_log_path)
     evidence = f"{location.volume}, data directory {location.data_path!r}"
     if not isinstance(location.volume, ClaimedVolume):
         return Judged(replace(volume, pod_volume=location.volume), [Check.ok("volume", evidence)])

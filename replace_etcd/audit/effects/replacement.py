@@ -13,6 +13,7 @@ from replace_etcd.audit.effects.effect import (
 from replace_etcd.audit.views import NOT_RECORDED, StepView
 from replace_etcd.kubernetes.objects import DisruptionBudget
 from replace_etcd.models.in_words import in_words
+from replace_etcd.models.kept_data import OTHER_FILES
 from replace_etcd.models.plan import Plan
 from replace_etcd.models.target import ReplacementTarget
 
@@ -162,7 +163,8 @@ def _on_volume(step: StepView, target: ReplacementTarget, earlier: Sequence[Step
 
 def _has_set_aside(wipe: StepView) -> bool:
     """Whether the wipe has kept the old data. Releases up to 0.5.0 report that in `left`."""
-    return bool(wipe.evidence.get("kept") or wipe.evidence.get("left"))
+    left = [each for each in wipe.evidence.get("left", []) if OTHER_FILES not in each]
+    return bool(wipe.evidence.get("kept") or left)
 
 
 def _has_deleted(step: StepView, earlier: Sequence[StepView]) -> bool:

@@ -1,9 +1,10 @@
-"""Names, lists and deletes the data that replacements and recoveries keep on a member's volume. No I/O.
+"""Names and lists the data that replacements and recoveries keep on a member's volume. No I/O.
 
     .replace-etcd-old-MEMBER_ID               a replacement's, until the new member is verified
     .replace-etcd-old-MEMBER_ID-history       a replacement's, until a person deletes it
     .replace-etcd-recovery-POD/TOKEN/old      the data from before a recovery
     .replace-etcd-recovery-POD/TOKEN/undone   the data that `--undo` has set aside
+    .replace-etcd-other-files                 what was not etcd's in a deleted data directory; no run deletes it
 
 These directories lie beside the data directory, because some images treat any file in the data directory as existing
 data. They lie inside the data directory if that is the root of the volume, so every script has to skip `ANY_KEPT`.
@@ -45,16 +46,6 @@ cd "$1" || exit
 for kept in {OLD_DATA}* $2/*/old $2/*/undone; do
 [ ! -d "$kept" ] || describe "$kept" "$3"
 done
-"""
-# $1 the directory beside the data, then the paths to delete. A recovery's directory goes with its markers.
-DELETE = rf"""
-[ -e "$1" ] || exit 0
-cd "$1" || exit
-shift
-for kept; do
-case $kept in {ANY_KEPT}) rm -rf "${{kept%%/*}}" || exit ;; *) echo "$kept is not kept data" >&2; exit 1 ;; esac
-done
-[ -e {LAST_HISTORY} ] || rm -f {LAST_HISTORY}
 """
 _LINE = re.compile(rf"({re.escape(_PREFIX)}[\w./-]+) (data|empty|link) (\d*) (\d*) (.+)", re.ASCII)
 

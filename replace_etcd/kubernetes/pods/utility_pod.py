@@ -58,8 +58,9 @@ def data_directory(target: ReplacementTarget) -> str:
 
 
 def log_directory(target: ReplacementTarget) -> str:
-    """Return the path of etcd's WAL directory in the utility Pod; empty if the WAL is in the data directory."""
-    return posixpath.normpath(f"{DATA}/{target.log_path}") if target.log_path else ""
+    """Return the path of etcd's WAL directory in the utility Pod; empty if that directory is `member/wal`."""
+    path = target.log_path or target.inner_log_path
+    return posixpath.normpath(f"{DATA}/{path}") if path else ""
 
 
 def mounts_data(target: ReplacementTarget) -> bool:

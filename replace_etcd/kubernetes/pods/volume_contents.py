@@ -2,15 +2,13 @@
 
 import re
 from dataclasses import dataclass, field
-from urllib.parse import quote
 
 from replace_etcd.kubernetes.pods.kept_data import ANY_KEPT
+from replace_etcd.kubernetes.pods.other_files import LISTED_FILES, SIFT, escaped
 from replace_etcd.kubernetes.pods.wipe import compact
 from replace_etcd.models.in_words import size_in_words
 
-LISTED_FILES = 10
-LONGEST_NAME = 80
-# $1 root of the volume, $2 data directory, $3 directory of the log ("" if it is in the data directory). It prints
+# $1 root of the volume, $2 data directory, $3 directory of the log ("" if it is member/wal). It prints
 # `space BLOCK_SIZE BLOCKS FREE INODES FREE_INODES`, `freed BYTES INODES`, `KIND KIB<tab>PATH` and `count KIND NUMBER`.
 CONTENTS = compact(
     rf"""
@@ -20,15 +18,14 @@ for tool in find stat du sort head; do command -v $tool >/dev/null || exit 3; do
 stat -f -c 'space %S %b %a %c %d' "$root" || exit
 exec 2>/dev/null
 entries() {{ place=$1; shift; find "$place" -mindepth 1 -maxdepth 1 ! -name lost+found "$@"; }}
-{{
-  find "$dir" -mindepth 1 '(' -path "$dir/lost+found" -o -path "$dir/{ANY_KEPT}" ')' -prune -o \
-  -exec stat -c '%b %B %h %F' {{}} +
-  [ -z "$log" ] || entries "$log" -name '*.wal' -exec stat -c '%b %B %h %F' {{}} +
-}} | {{
+{SIFT}
+blocks() {{ stat -c '%b %B %h %F' "$1"; }}
+sweep blocks : | {{
   bytes=0 count=0
   while read -r blocks size links kind; do
-    [ "$kind" != directory ] || links=1
-    bytes=$((bytes + blocks * size / links)) count=$((count + 1))
+    # A file that has another name stays on the volume.
+    [ "$kind" = directory ] || [ "$links" = 1 ] || continue
+    bytes=$((bytes + blocks * size)) count=$((count + 1))
   done
   echo "freed $bytes $count"
 }}
@@ -43,11 +40,7 @@ largest() {{
     echo "count $1 $count"
   }}
 }}
-# --wal-dir may name any directory inside the data directory.
-is_log='set -- "$1"/*-*.wal; [ -f "$1" ]'
-entries "$dir" ! -name member ! -name '.replaced-*' ! -name '{ANY_KEPT}' \
-  ! '(' -type d -exec sh -c "$is_log" sh {{}} ';' ')' \
-  -exec du -sk {{}} + | largest deleted
+sweep : 'du -sk' | largest moved
 {{
   entries "$dir" -name '{ANY_KEPT}' -exec du -sk {{}} +
   path=$dir
@@ -61,7 +54,7 @@ entries "$dir" ! -name member ! -name '.replaced-*' ! -name '{ANY_KEPT}' \
   -exec du -sk {{}} + | largest elsewhere
 """
 )
-_FILE = re.compile(r"(deleted|staying|elsewhere) (\d+)\t(.*)")
+_FILE = re.compile(r"(moved|staying|elsewhere) (\d+)\t(.*)")
 
 
 @dataclass
@@ -87,10 +80,10 @@ class VolumeContents:
     freed: int
     """The bytes that a wipe frees if it deletes the data."""
     freed_inodes: int
-    deleted: Files
-    """Entries of the data directory that are not etcd's."""
+    moved: Files
+    """Entries among etcd's files that are not etcd's, and that a wipe moves."""
     staying: Files
-    """Entries that no wipe deletes."""
+    """Entries that no wipe touches."""
     elsewhere: Files
     """WAL directories elsewhere on the volume; searched only if the data directory has no `member/`."""
 
@@ -102,12 +95,12 @@ def contents_command(root: str, directory: str, log: str = "") -> list[str]:
 
 def parse_contents(output: str, root: str) -> VolumeContents:
     """Parse the output of `contents_command`; raise `ValueError` if it is incomplete."""
-    files = {kind: Files() for kind in ("deleted", "staying", "elsewhere")}
+    files = {kind: Files() for kind in ("moved", "staying", "elsewhere")}
     numbers: dict[str, list[int]] = {}
     for line in output.split("\n"):
         kind, *words = line.split(" ")
         if found := _FILE.fullmatch(line):
-            name = _escaped(found[3].removeprefix(f"{root}/"))
+            name = escaped(found[3].removeprefix(f"{root}/"))
             files[kind].largest.append((name, int(found[2]) * 1024))
         elif kind == "count":
             files[words[0]].count = int(words[1])
@@ -120,8 +113,3 @@ def parse_contents(output: str, root: str) -> VolumeContents:
     return VolumeContents(
         block * blocks, block * available, free_inodes if inodes else None, freed, freed_inodes, **files
     )
-
-
-def _escaped(name: str) -> str:
-    """Shorten and percent-encode a file name, which is untrusted and is shown in terminals, Markdown and chats."""
-    return quote(name[:LONGEST_NAME], safe="/ +=") + ("..." if len(name) > LONGEST_NAME else "")

@@ -1,9 +1,11 @@
-"""The guarded wipe of etcd's data directory: one script for the activity, its trial, and manual use; no I/O.
+"""The guarded wipe of etcd's data directory: the script, and its trial; no I/O.
 
 If a running etcd loses its files, every health check passes until its next restart. So the script makes its own checks
 inside the Pod, where a lost connection cannot separate the check from the deletion: the Pod's UID and the run token
 must match the step input, and no process may hold the lock on `member/snap/db`. One atomic `mv` takes `member/` away
 from a starting etcd before any of its files is deleted (docs/contributors/fencing.md, rule 4).
+
+The scripts that later delete kept data are here, too. No script deletes a file that is not etcd's (`other_files.py`).
 """
 
 import posixpath
@@ -18,9 +20,12 @@ from replace_etcd.kubernetes.pods.kept_data import (
     LAST_HISTORY,
     OLD_DATA,
     place_of_kept_data,
+    recoveries_of,
 )
+from replace_etcd.kubernetes.pods.other_files import SAVE, SIFT, other_files_directory
 from replace_etcd.kubernetes.pods.utility_pod import DATA, STOPPED, data_directory, log_directory
 from replace_etcd.models.failure import Failure
+from replace_etcd.models.kept_data import OTHER_FILES
 from replace_etcd.models.target import ReplacementTarget
 
 TOOLS = ("sh", "mv", "rm", "find", "stat", "sleep", "mkdir", "rmdir", "du", "sort", "head")
@@ -48,16 +53,16 @@ def compact(script: str) -> str:
 
 
 # $1 data directory, $2 POD_UID, $3 run token, $4 inode of member/ ("" if there was none), $5 token of the attempt,
-# $6 directory of the log ("" if it is in the data directory), of which only the files of etcd are deleted,
-# $7 the mode, $8 the directory that keeps the old data ("" to delete the data),
-# $9 a file outside the data directory that is deleted, too ("" for none)
-WIPE = compact(
-    rf"""
+# $6 directory of the log ("" if it is member/wal),
+# $7 the mode, for the reader of an audit log, $8 the directory that keeps the old data ("" to delete the data),
+# $9 a file outside the data directory that is deleted, too ("" for none), $10 the directory for the other files
+_GUARDS = rf"""
 set -eu
 export LC_ALL=C
-dir=$1 inode=$4 aside=.replaced-$5 log=${{6:-}} mode=${{7:-wipe}} old=${{8:-}} marker=${{9:-}}
+dir=$1 inode=$4 aside=.replaced-$5 log=${{6:-}} old=${{8:-}} marker=${{9:-}}
+others=${{10:-$dir/{OTHER_FILES}}}
 [ "${{POD_UID:-}}" = "$2" ] && [ "${{RUN_TOKEN:-}}" = "$3" ] && [ ! -e {STOPPED} ] || exit 21
-for path in "$dir" "${{log:-$dir}}" "${{old:-$dir}}" ${{marker:+"${{marker%/*}}"}}; do
+for path in "$dir" "${{log:-$dir}}" "${{old:-$dir}}" "$others" ${{marker:+"${{marker%/*}}"}}; do
   case $path in *..*) exit 24 ;; {DATA}|{DATA}/*) ;; *) exit 24 ;; esac
   # A path below a directory that this user cannot search would look as if it did not exist.
   while [ ! -e "$path" ] && [ ! -L "$path" ]; do path=${{path%/*}}; done
@@ -65,44 +70,63 @@ for path in "$dir" "${{log:-$dir}}" "${{old:-$dir}}" ${{marker:+"${{marker%/*}}"
   [ "$real" = "$path" ] || exit 24
 done
 while read -r _ _ _ _ path _; do
-  case $path in "$dir"/*) echo "$path" >&2; exit 25 ;; esac
+  case $path in "$dir"/*|"${{log:-$dir}}"/*) echo "$path" >&2; exit 25 ;; esac
 done </proc/self/mountinfo
 [ -d "$log" ] || log=
 entries() {{
   [ ! -d "$dir" ] || find "$dir" -mindepth 1 -maxdepth 1 ! -name lost+found ! -name '{ANY_KEPT}' "$@"
 }}
-logs() {{ [ -z "$log" ] || find "$log" -maxdepth 1 -name '*.wal' "$@"; }}
 member=$dir/member db=$dir/member/snap/db
+{SIFT}
 has_lock() {{ command -v flock >/dev/null && [ -f "$db" ]; }}
-
-if [ "$mode" = try ]; then
-  for tool in {" ".join(TOOLS)}; do
-    command -v $tool >/dev/null || {{ echo $tool >&2; exit {TOOL_IS_MISSING}; }}
-  done
-  tree() {{ find "$dir" -mindepth 1 '(' -path "$dir/lost+found" -o -path "$dir/{ANY_KEPT}" ')' -prune -o "$@"; }}
-  # rmdir of a file and unlink of a directory always fail, but only after the kernel has checked everything that
-  # a deletion needs: the mount, permissions, capabilities, sticky bits, and the attributes immutable and append-only.
-  problems=$(
-    set +e
-    {{
-      rmdir "$dir/$aside"
-      # Without unlink, which small images may lack, a directory is tried only by the files in it.
-      ! command -v unlink >/dev/null || tree -type d -exec unlink {{}} ';'
-      tree ! -type d -exec rmdir {{}} +
-      logs ! -type d -exec rmdir {{}} +
-      [ -z "$marker" ] || [ ! -f "$marker" ] || rmdir "$marker"
-      [ -z "$old" ] || {{ mkdir "$old-$5" && rmdir "$old-$5"; }}
-      # The failed etcd may still hold the lock, and then flock prints nothing.
-      ! has_lock || (flock -n 9 9<"$db")
-    }} 2>&1 | while read -r line; do
-      case $line in *'a directory'|*'No such file'*) ;; *[\'\"]': '*|[fs]*': '*) printf '%s\n' "$line" ;; esac
-    done | head -n 5
-  )
-  [ -z "$problems" ] || {{ printf '%s\n' "$problems" >&2; exit {NOT_DELETABLE}; }}
-  [ ! -e "$member" ] || stat -c %i "$member"
-  exit
-fi
-
+"""
+TRIAL = compact(
+    rf"""
+{_GUARDS}
+for tool in {" ".join(TOOLS)}; do
+  command -v $tool >/dev/null || {{ echo $tool >&2; exit {TOOL_IS_MISSING}; }}
+done
+# rmdir of a file and unlink of a directory always fail, but only after the kernel has checked everything that
+# a deletion needs: the mount, permissions, capabilities, sticky bits, and the attributes immutable and append-only.
+try() {{
+  [ -d "$1" ] && [ ! -L "$1" ] || {{ rmdir "$1"; return; }}
+  find "$1" -maxdepth 1 >/dev/null
+  # Without unlink, which small images may lack, a directory is tried only by the files in it.
+  ! command -v unlink >/dev/null || unlink "$1"
+}}
+try_move() {{
+  try "$1"
+  [ ! -d "$1" ] || [ -L "$1" ] || [ -w "$1" ] || echo "'$1': Permission denied"
+  trial=$others-$aside
+  [ ! -d "$others" ] || trial=$others/$aside
+}}
+problems=$(
+  set +e
+  {{
+    rmdir "$dir/$aside"
+    entries >/dev/null
+    trial=
+    sweep try try_move
+    # A full volume has room for the directory once etcd's files are deleted.
+    [ -z "$trial" ] || {{ why=$(mkdir "$trial" 2>&1) && rmdir "$trial"; }} ||
+      case $why in *'No space'*|*'uota exceeded') ;; *) echo "$why" ;; esac
+    [ -z "$marker" ] || [ ! -f "$marker" ] || rmdir "$marker"
+    [ -z "$old" ] || {{ mkdir "$old-$5" && rmdir "$old-$5"; }}
+    # The failed etcd may still hold the lock, and then flock prints nothing.
+    ! has_lock || (flock -n 9 9<"$db")
+  }} 2>&1 | while read -r line; do
+    case $line in *'a directory'|*'No such file'*) ;; *[\'\"]': '*|[fs]*': '*) printf '%s\n' "$line" ;; esac
+  done | head -n 5
+)
+[ -z "$problems" ] || {{ printf '%s\n' "$problems" >&2; exit {NOT_DELETABLE}; }}
+[ ! -e "$member" ] || stat -c %i "$member"
+"""
+)
+WIPE = compact(
+    rf"""
+{_GUARDS}
+{SAVE}
+logs() {{ [ -z "$log" ] || find "$log" -maxdepth 1 -name '*.wal'; }}
 guard() {{ [ ! -e "$member" ] || [ "$(stat -c %i "$member")" = "$inode" ] || exit 23; }}
 [ -z "$inode" ] || guard
 if has_lock; then
@@ -129,10 +153,11 @@ case $old in *{HISTORY})
     old=${{old%{HISTORY}}}-$inode{HISTORY}
   fi
 esac
+[ -z "$old" ] || sweep : save
 if [ -n "$old" ] && [ ! -e "$old/.complete" ] && [ -n "$(entries ! -name '.replaced-*'; logs)" ]; then
-  mkdir -p "$old" ${{log:+"$old/.wal"}}
+  mkdir -p "$old"
   keep "$old" "$member" "$dir"/* "$dir"/.[!.]* "$dir"/..?*
-  [ -z "$log" ] || keep "$old/.wal" "$log"/*.wal
+  [ ! -d "$log" ] || {{ mkdir -p "$old/.wal"; keep "$old/.wal" "$log"/*.wal; }}
   case $old in *{HISTORY})
     # The link only helps to find the data, so an image or a file system without links is no failure.
     mkdir -p "$old/${{old##*/}}"
@@ -142,31 +167,33 @@ if [ -n "$old" ] && [ ! -e "$old/.complete" ] && [ -n "$(entries ! -name '.repla
   guard
 fi
 # A rename within one directory needs no inode, and a block only if other entries have filled the directory.
-if {{ [ -e "$member" ] || [ -L "$member" ]; }} && ! mv "$member" "$dir/$aside"; then
-  entries ! -name member -exec rm -rf {{}} +
+if [ -d "$member" ] && [ ! -L "$member" ] && ! mv "$member" "$dir/$aside"; then
+  shed() {{ [ -d "$1" ] || [ "$1" = "$db" ] || rm -f "$1"; }}
+  guard
+  sweep shed :
   guard
   mv "$member" "$dir/$aside"
 fi
-logs -exec rm -f {{}} +
 [ -z "$marker" ] || rm -f "$marker"
-entries ! -type d -exec rm -f {{}} +
-entries ! -name member ! -name '.replaced-*' -exec sh -c 'mv "$1" "$2-$$" || rm -rf "$1"' sh {{}} "$dir/$aside" ';'
+sweep erase : "$member"
 exec 9<&-
-entries -name '.replaced-*' -exec rm -rf {{}} +
+sweep erase save "$member"
+[ ! -L "$member" ] && [ ! -f "$member" ] || save "$member"
 left=$(entries; logs)
 [ -z "$left" ] || {{ echo "these files are still there: $left" >&2; exit 1; }}
 {DESCRIBE}
 if [ -d "$old" ]; then cd "${{old%/*}}"; describe "${{old##*/}}" {DEFAULT_LOG}; fi
+list_others
 """
 )
 """The wipe. Its parts, from the top:
 
-Guards of both modes
+The guards, which `TRIAL` has too
     The Pod must be the run's, and `STOPPED` must not exist: the run creates that file before the new member starts, so
     a stale attempt cannot wipe the new member. Every path must lie on the volume and pass through no link, and nothing
-    may be mounted inside the data directory. `entries` lists what the wipe has to remove there, `logs` a separate log.
+    may be mounted inside the data directory. `entries` lists what has to leave that directory, `logs` a separate log.
 
-The trial (`try`)
+`TRIAL`, which is a script of its own so that each fits into a URL
     It makes calls that fail in any case, and reads *why* they fail. The `case` ignores the expected errors: "Not a
     directory", "Is a directory" and "No such file". It reports the other errors about a quoted path, as in
     `rmdir: 'db': Permission denied`, and those of `find`, `flock` and `sh`, which `[fs]*` matches.
@@ -176,7 +203,8 @@ The lock
     another inode than expected, which means that a starting etcd has created it.
 
 Keeping the data (`$8`)
-    `keep` moves the files into `$old`, and `.complete` marks the end. A repetition completes an interrupted move.
+    The other files leave first. `keep` moves the rest into `$old`, and `.complete` marks the end. A repetition
+    completes an interrupted move.
     If `.complete` exists, another `member/` is normally what a pod has written to the emptied directory, and is
     deleted. But `-history` is asked for only after the run has examined this very `member/`, and has found that it may
     be the only copy of some writes. So it is kept as well, with its inode in the directory's name.
@@ -186,18 +214,62 @@ Keeping the data (`$8`)
 
 The deletion
     `member/` is renamed to `.replaced-TOKEN`. On a full disk even that can fail, if the directory has no room for the
-    longer name; the script then deletes the other entries, and tries again. Plain files are deleted next. Every other
-    directory is renamed like `member/`, so that the slow `rm -rf` works only on names that no etcd uses; a directory
-    that cannot be renamed is deleted in place. At the end nothing may be left, and the kept data is described.
+    longer name; the script then deletes etcd's files except the locked database, and tries again. etcd's files are
+    deleted before the other files are moved, because their directory needs room. At the end nothing may be left, and
+    the script describes the kept data and lists the other files.
 
 tests/unit/kubernetes/test_wipe_on_file_systems.py runs these cases on real file systems.
 """
+# `discard DIRECTORY LOG` deletes etcd's files in kept data, and saves the other files. The directory stays.
+_DISCARD = rf"""
+{SIFT}
+{SAVE}
+discard() {{
+  [ ! -L "$1" ] || return 0
+  dir=$1 log=$1/$2
+  [ ! -d "$1/.wal" ] || log=$1/.wal
+  rm -f "$1/.complete"
+  sweep erase :
+  sweep erase save
+}}
+"""
 # $1 the directory that keeps the old data. The new member runs beside it, so no other name is accepted.
+# $2 the log's path in a data directory.
 DELETE_OLD_DATA = compact(
     rf"""
+set -eu
 case ${{1##*/}} in {OLD_DATA}?*) ;; *) exit 24 ;; esac
 [ -d "$1" ] || exit {NOT_FOUND}
+others=${{1%/*}}/{OTHER_FILES}
+{_DISCARD}
+discard "$1" "${{2:-{DEFAULT_LOG}}}"
 rm -rf "$1"
+list_others
+"""
+)
+# $1 the directory beside the data, $2 the log's path in a data directory, then the paths to delete. A recovery's
+# directory goes with its markers, and with the restored data that no member has used.
+DELETE_KEPT_DATA = compact(
+    rf"""
+[ -e "$1" ] || exit 0
+cd "$1"
+others=$1/{OTHER_FILES} inner=$2
+shift 2
+{_DISCARD}
+for kept; do
+  case $kept in
+    {OLD_DATA}*) discard "./$kept" "$inner" ;;
+    {recoveries_of("*")})
+      for aside in "./${{kept%%/*}}"/*/old "./${{kept%%/*}}"/*/undone; do
+        rm -f "$aside/moved" "$aside/exchanged" "$aside/marker"
+        discard "$aside" log
+      done ;;
+    *) echo "$kept is not kept data" >&2; exit 1 ;;
+  esac
+  rm -rf "${{kept%%/*}}"
+done
+[ -e {LAST_HISTORY} ] || rm -f {LAST_HISTORY}
+list_others
 """
 )
 
@@ -222,9 +294,16 @@ def wipe_command(
     old = old_data_directory(target) if target.keeps_old_data else ""
     old = old_data_directory(target) + HISTORY if keeps_history else old
     arguments = [data_directory(target), uid, run, inode, token, log_directory(target), mode.value, old]
-    marker = [posixpath.join(DATA, target.removal_marker)] if target.removal_marker else []
-    words = ["/bin/sh", "-c", WIPE, "sh", *arguments, *marker]
+    marker = posixpath.join(DATA, target.removal_marker) if target.removal_marker else ""
+    others = posixpath.join(DATA, other_files_directory(target.data_path))
+    words = ["/bin/sh", "-c", TRIAL if mode is Mode.TRY else WIPE, "sh", *arguments, marker, others]
     return ReadOnly(words) if mode is Mode.TRY else words
+
+
+def deletion_command(target: ReplacementTarget, directory: str) -> list[str]:
+    """Return the command that deletes the old data, for a container that has that data in `directory`."""
+    log = posixpath.relpath(target.inner_log_path, target.data_path) if target.inner_log_path else DEFAULT_LOG
+    return ["/bin/sh", "-c", DELETE_OLD_DATA, "sh", directory, log]
 
 
 def old_data_directory(target: ReplacementTarget, directory: str = "") -> str:

@@ -77,6 +77,7 @@ def target_of(
         client_endpoint=etcd.client.endpoint,
         data_path=site.volume.data_path,
         log_path=site.volume.log_path,
+        inner_log_path=site.volume.inner_log_path,
         removal_marker=start.removal_marker,
         member_id_file=start.member_id_file,
         node=site.node.name,

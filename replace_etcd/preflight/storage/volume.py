@@ -4,14 +4,13 @@ The preflight runs these checks in the trial Pod, so that they are part of the p
 that creates the utility Pod repeats them before the removal, which also covers volumes that no second Pod can mount.
 """
 
-import posixpath
 from dataclasses import dataclass
 
 from replace_etcd.kubernetes.cluster import CommandResult
 from replace_etcd.kubernetes.objects import Container
+from replace_etcd.kubernetes.pods.other_files import other_files_directory
 from replace_etcd.kubernetes.pods.utility_pod import data_directory
 from replace_etcd.kubernetes.pods.volume_contents import (
-    Files,
     VolumeContents,
 )
 from replace_etcd.kubernetes.pods.wipe import (
@@ -21,7 +20,6 @@ from replace_etcd.kubernetes.pods.wipe import (
     old_data_on_volume,
     why_not_wiped,
 )
-from replace_etcd.kubernetes.shapes.known_shapes import FILES_OF_SCRIPTS
 from replace_etcd.models.data_volume import HostPath
 from replace_etcd.models.in_words import size_in_words
 from replace_etcd.models.plan import Check, Verdict, introduced
@@ -117,23 +115,27 @@ def _passed_trial(target: ReplacementTarget, contents: VolumeContents) -> Check:
 
 
 def check_files(target: ReplacementTarget, contents: VolumeContents) -> Check:
-    """Warn about files in the data directory that do not belong to etcd, because the wipe deletes them too.
+    """Say where the wipe moves the files that are not etcd's, or refuse if moving them is not enough or not safe.
 
-    On a hostPath they are refused: they may belong to the node, or to a member whose pod is not on the node now.
+    On a hostPath they may belong to the node, or to a member whose pod is not on the node now. At the root of a volume
+    they stay inside the data directory, where an image that adds the member may take any entry for existing data.
     """
-    listed = contents.deleted.largest
-    others = [(name, size) for name, size in listed if posixpath.basename(name) not in FILES_OF_SCRIPTS]
-    deleted = Files(others, contents.deleted.count - len(listed) + len(others))
-    if not deleted.count:
+    volume, moved = target.data_volume, contents.moved
+    if not moved.count:
         return Check.ok(FILES, "the data directory has only etcd's files")
-    if isinstance(target.data_volume, HostPath):
-        evidence = f"the wipe would delete these files of {target.node} in {target.data_volume}: {deleted}"
+    if isinstance(volume, HostPath):
+        evidence = f"the wipe would move these files of {target.node} in {volume}: {moved}"
         return Check.refuse(
             FILES, evidence, Remedy.of("move those files out of the data directory").then_start_again()
         )
-    evidence = f"these files will be deleted with the old data on {target.data_volume}: {deleted}"
-    remedy = "copy the files that you need before the member is removed"
-    return Check.warn(FILES, evidence, remedy)
+    if target.data_path == "." and not target.joining.workflow_adds_member:
+        evidence = (
+            f"the image may add no new member while {volume}, its data directory, has these files: {moved}"
+        )
+        remedy = Remedy.of("move those files off the volume").then_start_again()
+        return Check.refuse(FILES, evidence, or_move(remedy) if _can_move(target) else remedy)
+    place = f"{other_files_directory(target.data_path)} on {volume}"
+    return Check.warn(FILES, f"the wipe moves these files to {place}, and deletes none of them: {moved}")
 
 
 def check_room(target: ReplacementTarget, contents: VolumeContents) -> Check:
@@ -155,12 +157,16 @@ def check_room(target: ReplacementTarget, contents: VolumeContents) -> Check:
         return Check.ok(ROOM, evidence)
     if inodes < INODES:
         evidence = f"{target.data_volume} has {inodes} free inodes {when}; the new member needs {INODES}"
-    if contents.staying.count:
-        evidence += f"; these files stay on the volume: {contents.staying}"
+    if others := _other_files(contents):
+        evidence += f"; these files stay on the volume: {', '.join(others)}"
     move = "move other files off the volume"
     remedy = Remedy.of(f"expand claim {target.claim}, or {move}" if target.claim else move).then_start_again()
     remedy = or_move(remedy) if _can_move(target) else remedy
     return Check.of(ROOM, Verdict.WARN if target.is_removed else Verdict.REFUSE, evidence, remedy)
+
+
+def _other_files(contents: VolumeContents) -> list[str]:
+    return [str(files) for files in (contents.moved, contents.staying) if files.count]
 
 
 def check_place_of_old_data(target: ReplacementTarget, etcd_container: Container) -> list[Check]:
@@ -177,12 +183,15 @@ def check_place_of_old_data(target: ReplacementTarget, etcd_container: Container
 
 
 def report_unlisted_files(target: ReplacementTarget, request: ReplacementRequest) -> Check:
-    """Say when the files will be listed. Warn if a person has to approve the plan without that list."""
+    """Say when the files will be listed."""
     who = "a start" if request.dry_run else "the utility Pod"
-    then = "the wipe deletes them" if target.data_volume.follows_replica else "any such file stops the run"
+    then = (
+        "the wipe keeps them on the volume"
+        if target.data_volume.follows_replica
+        else "any such file stops the run"
+    )
     evidence = f"not listed yet: {who} lists them before the member is removed, and {then}"
-    is_approved_blindly = request.require_approval and not request.dry_run
-    return Check.warn(FILES, evidence) if is_approved_blindly else Check.ok(FILES, evidence)
+    return Check.ok(FILES, evidence)
 
 
 def check_full_volume(contents: VolumeContents | None, *, is_dry_run: bool) -> Check:
@@ -191,7 +200,7 @@ def check_full_volume(contents: VolumeContents | None, *, is_dry_run: bool) -> C
         why = "a plan creates no Pod; a start lists them" if is_dry_run else "no Pod can mount the volume"
         return Check.warn(FILES, f"not listed: {why}")
     size = size_in_words(contents.size)
-    if others := [*filter(None, map(str, (contents.deleted, contents.staying)))]:
+    if others := _other_files(contents):
         evidence = introduced(f"the volume has {size_in_words(contents.free)} of {size} free", others)
         return Check.refuse(FILES, evidence, "move those files off the volume, or expand its claim")
     return Check.ok(FILES, f"only etcd's files are on the volume of {size}")

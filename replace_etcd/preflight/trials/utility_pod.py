@@ -1,5 +1,7 @@
 """Tries the utility Pod's image and the failed member's volume in a short-lived trial Pod."""
 
+import posixpath
+
 from replace_etcd.kubernetes.cluster import CommandResult, ReadOnly
 from replace_etcd.kubernetes.objects import NotFound, Pod
 from replace_etcd.kubernetes.pods import lifecycle, trial_pod
@@ -12,7 +14,7 @@ from replace_etcd.kubernetes.pods.utility_pod import (
 )
 from replace_etcd.kubernetes.pods.volume_contents import VolumeContents, contents_command
 from replace_etcd.kubernetes.pods.wipe import TOOLS
-from replace_etcd.kubernetes.shapes.data_directory import data_directory_in_container
+from replace_etcd.kubernetes.shapes.data_directory import data_directory_in_container, locate_data
 from replace_etcd.models.errors import ReplacementError
 from replace_etcd.models.plan import Check
 from replace_etcd.models.target import ReplacementTarget
@@ -80,7 +82,11 @@ async def list_in_failed_container(tools: Toolbox, manifest: Manifest, replica: 
         return None
     try:
         directory = data_directory_in_container(pod, manifest.container)
-        answer = await _execute(tools, pod, manifest.container, contents_command(directory, directory))
+        data = locate_data(pod, manifest.container)
+        inner = (
+            data.inner_log_path and f"{directory}/{posixpath.relpath(data.inner_log_path, data.data_path)}"
+        )
+        answer = await _execute(tools, pod, manifest.container, contents_command(directory, directory, inner))
         return read_contents(answer, directory)
     except (ReplacementError, NotFound):  # the caller reports that the files are not listed
         return None

@@ -31,9 +31,12 @@ from replace_etcd.etcd.etcdctl import ENDPOINT_STATUS, etcdctl
 from replace_etcd.kubernetes.cluster import CommandResult, ReadOnly, Sink
 from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.kubernetes.pods import kept_data
+from replace_etcd.kubernetes.pods.other_files import split_off_other_files
 from replace_etcd.kubernetes.pods.utility_pod import DATA, SCRATCH, access_in_utility_pod
+from replace_etcd.kubernetes.pods.wipe import DELETE_KEPT_DATA
 from replace_etcd.kubernetes.shapes.known_shapes import MEMBER_ID_FILE, REMOVAL_MARKER
 from replace_etcd.models.errors import CommandFailed, NotStarted, OutcomeUnknown, PreconditionFailed
+from replace_etcd.models.failure import Failure
 from replace_etcd.models.kept_data import KeptDirectory
 from replace_etcd.models.recovery import RecoveryMember, RecoveryTarget
 from replace_etcd.models.remedy import Remedy
@@ -161,6 +164,10 @@ DISCARD = r"""
 if [ -n "$marker" ] && [ -e "$work/new" ] && [ ! -e "$work/had-marker" ]; then rm -f "$marker"; fi
 rm -rf "$work"
 rmdir "${work%/*}" 2>/dev/null || true
+"""
+# Follows `DELETE_KEPT_DATA`: etcd's user has to be able to read the files that it has saved.
+GIVE_OTHERS = r"""
+[ ! -d "$others" ] || [ ! -d "$data" ] || give "$(stat -c %u:%g "$data")" "$others"
 """
 # Keeps etcd from starting: etcd refuses a data directory that has both `member` and `proxy`.
 BLOCK = r"""
@@ -568,11 +575,17 @@ class MemberVolume:
         """Delete the marker of a preStop hook that has failed to remove the member."""
         await self.shell("deleting the marker of the preStop hook", FALSE_MARKER)
 
+    @property
+    def _inner_log(self) -> str:
+        """The path of the log in a data directory that a replacement has kept."""
+        is_inside = self.log.startswith(f"{self.data}/")
+        return posixpath.relpath(self.log, self.data) if is_inside else kept_data.DEFAULT_LOG
+
     async def list_kept(self) -> list[kept_data.Listed]:
         """Return the directories that replacements and recoveries have set aside on this volume."""
-        is_inside = self.log.startswith(f"{self.data}/")
-        log = posixpath.relpath(self.log, self.data) if is_inside else kept_data.DEFAULT_LOG
-        arguments = kept_data.list_arguments(self._beside, self.member.pod, self.member.volume, log)
+        arguments = kept_data.list_arguments(
+            self._beside, self.member.pod, self.member.volume, self._inner_log
+        )
         output = await self.ask("listing the kept data", kept_data.LIST, *arguments)
         return kept_data.parse_listing(output, self.member.pod)
 
@@ -604,10 +617,15 @@ class MemberVolume:
                 directories.append(kept)
         return directories
 
-    async def delete_kept_data(self) -> None:
-        """Delete the kept data that the plan lists (none up to 0.5.0), and this member's work directories."""
+    async def delete_kept_data(self) -> list[Failure]:
+        """Delete the kept data that the plan lists (none up to 0.5.0), and this member's work directories.
+
+        Return the statement of where the files are that are not etcd's, if there are any.
+        """
         listed = [directory.path for directory in self._target.to_delete if directory.pod == self.member.pod]
-        await self.shell("deleting the old data", kept_data.DELETE, self._beside, self._recoveries, *listed)
+        arguments = [self._beside, self._inner_log, self._recoveries, *listed]
+        output = await self.shell("deleting the old data", DELETE_KEPT_DATA + GIVE_OTHERS, *arguments)
+        return split_off_other_files(output, self.member.data_path, self.member.volume)[1]
 
     def _script(self, script: str, *arguments: str) -> list[str]:
         places = [self.data, self.log, self._work, self._marker]

@@ -16,7 +16,8 @@ from replace_etcd.models.target import ReplacementTarget
 AS_USER = ["setpriv", "--reuid=1001", "--regid=1001", "--clear-groups"]
 WITHOUT_CAPABILITIES = ["setpriv", "--bounding-set=-all", "--inh-caps=-all"]
 TOOLS = "/var/lib/tools"
-MEMBER = "mkdir -p member/snap member/wal && echo old >member/snap/db && echo old >member/wal/0-0.wal"
+LOG = f"{0:016x}-{0:016x}.wal"
+MEMBER = f"mkdir -p member/snap member/wal && echo old >member/snap/db && echo old >member/wal/{LOG}"
 
 
 class Volume:

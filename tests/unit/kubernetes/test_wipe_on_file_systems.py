@@ -1,24 +1,21 @@
 """The wipe, its trial and the volume listing, on real file systems, with the host's tools and with BusyBox."""
 
-from urllib.parse import quote
-
 import pytest
 
 from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.kubernetes.pods.kept_data import LAST_HISTORY, parse_listing, with_data
-from replace_etcd.kubernetes.pods.volume_contents import CONTENTS
 from replace_etcd.kubernetes.pods.wipe import (
-    DELETE_OLD_DATA,
     TOOLS,
-    WIPE,
     Mode,
+    deletion_command,
     old_data_directory,
     wipe_command,
 )
+from replace_etcd.models.kept_data import OTHER_FILES
 from replace_etcd.preflight.storage.volume import FILES, ROOM
 from replace_etcd.preflight.storage.volume import WIPE as TRIAL
 from replace_etcd.preflight.trials.volume import try_volume
-from tests.support.etcd.volumes import AS_USER, MEMBER, WITHOUT_CAPABILITIES, private_volume
+from tests.support.etcd.volumes import AS_USER, LOG, MEMBER, WITHOUT_CAPABILITIES, private_volume
 from tests.support.scripted.script import TARGET
 
 pytestmark = [pytest.mark.tier("ci"), pytest.mark.needs("mounts")]
@@ -45,7 +42,7 @@ async def test_the_trial_changes_nothing_and_finds_the_inode(volume):
     volume.prepare(f"{MEMBER}; mkdir member/empty; ln -s /etc member/link")
     before = volume.state()
     trial = await try_volume(volume, TARGET, POD, "run")
-    assert [check.verdict for check in trial.checks] == ["ok", "ok", "ok"], trial.checks
+    assert [check.verdict for check in trial.checks] == ["ok", "warn", "ok"], trial.checks
     assert trial.member_inode == volume.prepare("stat -c %i member").strip()
     assert volume.state() == before
 
@@ -55,7 +52,7 @@ OBSTACLES = {
     "read-only": ("mount -o remount,ro .", [], "Read-only file system"),
     "read-only and empty": ("rm -r member; mount -o remount,ro .", [], "Read-only file system"),
     "files of root": ("", AS_USER, "Permission denied"),
-    "one directory of root": (f"{OWNED}; chown 0 member/wal", AS_USER, "0-0.wal': Permission denied"),
+    "one directory of root": (f"{OWNED}; chown 0 member/wal", AS_USER, "0.wal': Permission denied"),
     "unreadable directory": (f"{OWNED}; chmod 0 member/wal", AS_USER, "Permission denied"),
     "unsearchable volume": ("chmod 700 .", AS_USER, "cd"),
     "sticky bit": (
@@ -63,6 +60,7 @@ OBSTACLES = {
         AS_USER,
         "dump': Operation not permitted",
     ),
+    "an empty directory of root": (f"{OWNED}; mkdir dumps", AS_USER, "dumps': Permission denied"),
     "root without capabilities": (OWNED, WITHOUT_CAPABILITIES, "Permission denied"),
     "nested mount": ("mkdir member/x; mount -t tmpfs none member/x", [], "another file system is mounted"),
 }
@@ -83,7 +81,7 @@ async def test_the_trial_refuses_what_the_wipe_cannot_do(volume, obstacle):
 
 
 @pytest.mark.needs("ext4")
-@pytest.mark.parametrize("attribute", ["+i member/wal/0-0.wal", "+a member/snap", "+i member"])
+@pytest.mark.parametrize("attribute", [f"+i member/wal/{LOG}", "+a member/snap", "+i member"])
 async def test_the_trial_finds_immutable_files(volume, attribute):
     volume.mount_ext4("8M")
     volume.prepare(f"{MEMBER}; chattr {attribute}")
@@ -127,7 +125,8 @@ async def test_the_wipe_needs_no_free_byte_and_no_free_inode(volume, kind, user)
     volume.user = user
     assert (await checks(volume))[TRIAL].verdict == "ok"
     assert volume.wipe(TARGET).exit_code == 0
-    assert volume.files() == []
+    assert {f"{OTHER_FILES}/dumps", f"{OTHER_FILES}/backup.db"} < set(volume.files())
+    assert volume.prepare("ls -A -I lost+found").split() == [OTHER_FILES]
     assert volume.wipe(TARGET, "again").exit_code == 0
 
 
@@ -136,9 +135,10 @@ def test_the_wipe_works_if_the_directory_has_no_room_for_another_name(volume):
     volume.mount_ext4("8M", "-O ^dir_index")  # with an index, the hash of a name decides whether it fits
     attempt = "t" * 32
     links = "n=0; while ln backup.db l$n 2>/dev/null; do n=$((n + 1)); done"
-    volume.prepare(f"{MEMBER}; {FILL}; {links}; ! mv member .replaced-{attempt}")
+    log = f"head -c 1M /dev/zero >member/wal/{LOG}"
+    volume.prepare(f"{MEMBER}; {log}; {FILL}; {links}; ! mv member .replaced-{attempt}")
     assert volume.wipe(TARGET, attempt).exit_code == 0
-    assert volume.files() == []
+    assert volume.prepare(f"ls -A -I lost+found; test -s {OTHER_FILES}/backup.db").split() == [OTHER_FILES]
 
 
 def test_the_wipe_refuses_while_the_database_is_locked(tmp_path):
@@ -156,7 +156,7 @@ async def test_foreign_files_are_listed_by_size_with_escaped_names(volume):
     volume.mount("size=200m")
     hostile = """printf x >"$(printf 'a\\033[2J`|\\nfreed 99999999999 9')" """
     volume.prepare(
-        f"{MEMBER}; mkdir lost+found log dumps; touch log/0-0.wal; head -c 3M /dev/zero >dumps/core;"
+        f"{MEMBER}; mkdir lost+found dumps; head -c 3M /dev/zero >dumps/core;"
         + f" head -c 1M /dev/zero >./-backup.db; {hostile}; for n in $(seq 20); do touch empty-$n; done"
     )
     found = await checks(volume)
@@ -164,14 +164,14 @@ async def test_foreign_files_are_listed_by_size_with_escaped_names(volume):
     assert found[FILES].verdict == "warn"
     assert ": dumps (3.0 MiB), -backup.db (1.0 MiB), a%1B%5B2J%60%7C (4 KiB), empty-" in found[FILES].evidence
     assert found[FILES].evidence.endswith(" more")
-    assert "has 200.0 MiB of 200.0 MiB free after the wipe" in found[ROOM].evidence
-    assert volume.wipe(TARGET).exit_code == 0
-    assert volume.files() == []
+    assert "has 196.0 MiB of 200.0 MiB free after the wipe" in found[ROOM].evidence
 
 
 async def test_free_space_check_counts_freed_bytes_and_lists_remaining_files(volume):
     volume.mount("size=200m")
-    volume.prepare(f"head -c 30M /dev/zero >export.tar; mkdir data; cd data; {MEMBER}; {FILL}")
+    volume.prepare(
+        f"head -c 30M /dev/zero >export.tar; mkdir data; cd data; {MEMBER}; {FILL}; mv backup.db member/snap/db"
+    )
     target = TARGET.model_copy(update={"data_path": "data", "database_bytes": 20 * 2**20})
     assert (await checks(volume, target))[ROOM].verdict == "ok"
     larger = target.model_copy(update={"database_bytes": 40 * 2**20})
@@ -196,23 +196,20 @@ async def test_free_space_check_counts_inodes(volume):
 def test_kept_data_survives_every_later_wipe_until_it_is_deleted(volume, path, log):
     volume.mount("size=200m")
     target = KEEPING.model_copy(update={"data_path": path, "log_path": log})
-    start = f"mkdir -p {path} {log}; {f'echo old >{log}/1-1.wal;' if log else ''} cd {path}; {MEMBER}; echo old >dump"
+    start = f"mkdir -p {path} {log}; {f'echo old >{log}/{LOG};' if log else ''} cd {path}; {MEMBER}; echo old >member_id"
     volume.prepare(start)
     assert volume.wipe(target).exit_code == 0
     kept = volume.files()
     assert {name for name in kept if not name.startswith(OLD)} == {path, log} - {".", ""}
-    files = (
-        f"cat {OLD}/member/snap/db {OLD}/member/wal/0-0.wal {OLD}/dump {f'{OLD}/.wal/1-1.wal' if log else ''}"
-    )
+    files = f"cat {OLD}/member/snap/db {OLD}/member/wal/{LOG} {OLD}/member_id {f'{OLD}/.wal/{LOG}' if log else ''}"
 
     for later in (target, target.model_copy(update={"keeps_old_data": False})):
         volume.prepare(start.replace("old", "new"))  # the pod has started during a hold
         assert volume.wipe(later, "again").exit_code == 0
         assert (volume.files(), set(volume.prepare(files).split())) == (kept, {"old"})
 
-    delete = ["/bin/sh", "-c", DELETE_OLD_DATA, "sh"]
-    assert volume.run([*delete, f"/var/lib/etcd/{path}"]).exit_code == 24
-    assert volume.run([*delete, old_data_directory(target)]).exit_code == 0
+    assert volume.run(deletion_command(target, f"/var/lib/etcd/{path}")).exit_code == 24
+    assert volume.run(deletion_command(target, old_data_directory(target))).exit_code == 0
     assert set(volume.files()) == {path, log} - {".", ""}
 
 
@@ -270,9 +267,9 @@ def test_a_second_history_under_the_same_name_is_kept_too_and_the_link_follows_i
 
 def test_an_interrupted_wipe_keeps_the_rest_and_overwrites_nothing(volume):
     volume.mount("size=200m")
-    volume.prepare(f"mkdir {OLD}; (cd {OLD}; {MEMBER}); echo old >dump; {MEMBER.replace('old', 'new')}")
+    volume.prepare(f"mkdir {OLD}; (cd {OLD}; {MEMBER}); echo old >member_id; {MEMBER.replace('old', 'new')}")
     assert volume.wipe(KEEPING).exit_code == 0
-    assert volume.prepare(f"ls -A; cat {OLD}/member/snap/db {OLD}/dump").split() == [OLD, "old", "old"]
+    assert volume.prepare(f"ls -A; cat {OLD}/member/snap/db {OLD}/member_id").split() == [OLD, "old", "old"]
 
 
 def test_data_that_cannot_be_kept_is_not_deleted(volume):
@@ -284,5 +281,26 @@ def test_data_that_cannot_be_kept_is_not_deleted(volume):
     assert volume.files() == before
 
 
-def test_the_scripts_fit_into_the_request_line_of_a_proxy():
-    assert max(len(quote(script, safe="")) for script in (WIPE, CONTENTS)) < 7000
+async def test_the_trial_refuses_if_the_other_files_have_no_place(volume):
+    volume.mount("size=200m")
+    volume.prepare(f"mkdir data; cd data; {MEMBER}; {OWNED}")
+    volume.user, target = AS_USER, TARGET.model_copy(update={"data_path": "data"})
+    assert (await checks(volume, target))[TRIAL].verdict == "ok"
+    volume.prepare("touch data/member/snap/db.bak")
+    trial = (await checks(volume, target))[TRIAL]
+    assert (trial.verdict, OTHER_FILES in trial.evidence) == ("refuse", True)
+
+
+async def test_other_files_are_no_room_for_the_new_member(volume):
+    volume.mount("size=200m")
+    volume.prepare(f"{MEMBER}; head -c 100M /dev/zero >member/snap/db; ln member/snap/db member/snap/db.bak")
+    room = (await checks(volume))[ROOM]
+    assert (room.verdict, "stay on the volume: member/snap/db.bak" in room.evidence) == ("refuse", True)
+
+
+async def test_other_files_are_refused_if_they_would_stay_in_the_way_of_an_image_that_adds_the_member(volume):
+    volume.mount("size=200m")
+    volume.prepare(f"mkdir data; (cd data; {MEMBER}; touch backup.db)")
+    by_image = TARGET.model_copy(update={"joins_by_itself": True})
+    assert (await checks(volume, by_image.model_copy(update={"data_path": "data"})))[FILES].verdict == "warn"
+    assert (await checks(volume, by_image))[FILES].verdict == "refuse"

@@ -10,6 +10,7 @@ import pytest
 from replace_etcd.kubernetes.cluster import CommandResult
 from replace_etcd.kubernetes.pods.kept_data import LAST_HISTORY
 from replace_etcd.models.errors import CommandFailed, PreconditionFailed
+from replace_etcd.models.kept_data import OTHER_FILES
 from replace_etcd.recovery.kept_data.plan import plan_deletion
 from replace_etcd.recovery.volumes import volume as scripts
 from replace_etcd.settings import Settings
@@ -128,7 +129,7 @@ async def test_deletion_takes_what_its_plan_lists_and_nothing_that_was_kept_late
     history, half_deleted = ".replace-etcd-old-a1-history", ".replace-etcd-old-a2"
     before_a_rename = ".replace-etcd-recovery-former-0/t/old"
     write(root, {f"{each}/member/snap/db": "kept" for each in (history, before_a_rename)})
-    write(root, {f"{half_deleted}/.wal/0.wal": "kept"})
+    write(root, {f"{half_deleted}/.wal/{0:016x}-{0:016x}.wal": "kept"})
     (root / LAST_HISTORY).symlink_to(history)
     planned, _ = plan_deletion(target(), await volume(root).list_kept())
     assert [each.path for each in planned.to_delete] == [history, half_deleted, before_a_rename]
@@ -138,3 +139,22 @@ async def test_deletion_takes_what_its_plan_lists_and_nothing_that_was_kept_late
     for _ in range(2):
         await volume(root, to_delete=planned.to_delete).delete_kept_data()
         assert (in_use(root), len([*root.glob(".replace-etcd-*")])) == (OLD | later, 1)
+
+
+async def test_deletion_saves_the_files_that_are_not_etcds_and_says_where(root):
+    log, recovery = f"{0:016x}-{0:016x}.wal", ".replace-etcd-recovery-etcd-0/s"
+    of_etcd = ["old/member/snap/db", f"old/log/{log}", "old/moved", "old/marker", "undone/member_id"]
+    others = [
+        f"{recovery}/old/member/snap/db.bak",
+        f"{recovery}/undone/log/notes",
+        ".replace-etcd-old-a1/my.db",
+    ]
+    write(root, {f"{recovery}/{name}": "etcd's" for name in of_etcd} | dict.fromkeys(others, "mine"))
+    planned, _ = plan_deletion(target(), await volume(root).list_kept())
+    for _ in range(2):
+        (statement,) = await volume(root, to_delete=planned.to_delete).delete_kept_data()
+        assert f"moved to {OTHER_FILES} on " in str(statement)
+        assert in_use(root) == OLD | {
+            f"{OTHER_FILES}/{name}": "mine" for name in ("db.bak", "notes", "my.db")
+        }
+        assert [each.name for each in root.glob(".replace-etcd-*")] == [OTHER_FILES]
