@@ -126,7 +126,7 @@ WIPE = compact(
     rf"""
 {_GUARDS}
 {SAVE}
-logs() {{ [ -z "$log" ] || find "$log" -maxdepth 1 -name '*.wal'; }}
+logs() {{ [ ! -d "$log" ] || find "$log" -maxdepth 1 -name '*.wal'; }}
 guard() {{ [ ! -e "$member" ] || [ "$(stat -c %i "$member")" = "$inode" ] || exit 23; }}
 [ -z "$inode" ] || guard
 if has_lock; then

@@ -51,6 +51,7 @@ def contents(volume, directory="."):
     return volume.prepare(f"find {directory} -type f -exec cat {{}} +").split()
 
 
+@pytest.mark.tier("ci")
 @pytest.mark.needs("mounts")
 @pytest.mark.parametrize("keeps_old_data", [False, True], ids=["deleted", "set aside first"])
 @pytest.mark.parametrize("place", PLACES)

@@ -109,7 +109,7 @@ async def test_the_trial_names_a_missing_tool(tmp_path):
         assert "the image has no du" in (await checks(volume))[TRIAL].evidence
 
 
-@pytest.mark.parametrize("left", ["", ".replaced-x/member/wal", f"{OLD}/member/wal"])
+@pytest.mark.parametrize("left", ["", ".replaced-x/wal", f"{OLD}/member/wal"])
 async def test_an_emptied_volume_is_no_obstacle(volume, left):
     volume.mount("size=200m")
     volume.prepare(f"mkdir -p ./{left}")
@@ -196,7 +196,8 @@ async def test_free_space_check_counts_inodes(volume):
 def test_kept_data_survives_every_later_wipe_until_it_is_deleted(volume, path, log):
     volume.mount("size=200m")
     target = KEEPING.model_copy(update={"data_path": path, "log_path": log})
-    start = f"mkdir -p {path} {log}; {f'echo old >{log}/{LOG};' if log else ''} cd {path}; {MEMBER}; echo old >member_id"
+    separate = f"echo old >{log}/{LOG};" if log else ""
+    start = f"mkdir -p {path} {log}; {separate} cd {path}; {MEMBER}; echo old >member_id"
     volume.prepare(start)
     assert volume.wipe(target).exit_code == 0
     kept = volume.files()
