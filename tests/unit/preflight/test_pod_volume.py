@@ -142,16 +142,6 @@ async def test_pod_leaves_a_failed_node_only_while_it_has_no_member(step, may_mo
     assert (placement.volume_can_move, any_refusal(checks)) == (may_move, not may_move)
 
 
-def test_files_of_the_start_scripts_belong_to_the_member():
-    def check(*names):
-        files = Files([(f"data/{name}", 4096) for name in names], len(names))
-        contents = VolumeContents(1, 1, None, 0, 0, files, Files(), Files())
-        return check_files(TARGET.model_copy(update={"pod_volume": HostPath(path="/srv")}), contents)
-
-    assert check("member_id", "new_member_envs").verdict is Verdict.OK
-    assert check("member_id", "notes").evidence.endswith(": data/notes (4 KiB)")
-
-
 def test_files_of_the_node_in_the_data_directory_are_refused():
     contents = VolumeContents(1, 1, None, 0, 0, Files([("kubelet", 4096)], 1), Files(), Files())
     on_host_path = TARGET.model_copy(update={"pod_volume": HostPath(path="/var/lib")})

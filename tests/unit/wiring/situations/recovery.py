@@ -107,12 +107,12 @@ def unchanged_with(name, position):
 
 
 CHANGES = {
+    "MemberVolume.delete_kept_data": [],
     **dict.fromkeys(
         f"MemberVolume.{name}"
         for name in (
             "exchange",
             "discard",
-            "delete_kept_data",
             "block",
             "unblock",
             "set_data_aside",

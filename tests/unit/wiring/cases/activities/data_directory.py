@@ -76,6 +76,9 @@ CASES = [
                 answers({"cluster.stream": DONE}),
             ],
             "in place": [in_place, new_pod(), held(), answers({"gate.is_unused": True})],
+            "the directory has other files": [
+                answers({"cluster.execute": CommandResult("\nother files:/backup.db", "", 0)})
+            ],
             "the script refuses": [answers({"cluster.execute": CommandResult("", "no", min(REFUSALS))})],
             "the script fails": [answers({"cluster.execute": FAILED})],
             "a pod beside the hostPath has no volume": [
