@@ -52,7 +52,7 @@ from replace_etcd.observation.whole_etcd import revisions_of
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.recovery.answers import read_stateful_set
 from replace_etcd.recovery.repair import verdicts
-from replace_etcd.recovery.repair.plan import repair_in, space_in
+from replace_etcd.recovery.repair.plan import NO_SNAPSHOT, TO_KEEP_SNAPSHOT, repair_in, space_in
 from replace_etcd.recovery.volumes.fetching import fetch_snapshot
 from replace_etcd.recovery.volumes.pod import source_for_repair
 from replace_etcd.recovery.volumes.pods import mount, with_few_attempts
@@ -105,7 +105,7 @@ class RepairSpaceActivities(RecoveryActivities):
                 if is_only_cure(status, space_in(target)):
                     await self._must_allow_defragmentation(attempt, target, pod, [*members.values()])
             if tools.settings.snapshot_dir is None:
-                return TargetUpdated(target=target, note="skipped: REPLACE_ETCD_SNAPSHOT_DIR is not set")
+                raise PreconditionFailed(NO_SNAPSHOT, remedies=[TO_KEEP_SNAPSHOT])
             pod, status = next(iter(members.items()))
             volume = (await self._disk_of(attempt, target, pod)).volume
 

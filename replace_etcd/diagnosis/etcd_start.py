@@ -172,7 +172,7 @@ def check_force_new_cluster(observed: Observation) -> Check:
             name, f"{origin} has it; {danger}", remedy_to_unforce_config_map(observed, origin)
         )
     places = list(_forced(container))
-    pods = [pod for pod, each in observed.pods.items() if any(_forced(_etcd_of(observed, each)))]
+    pods = pods_forcing_new_cluster(observed)
     if places:
         evidence = f"container {container.name} has it in {', '.join(place for place, _ in places)}; {danger}"
         operations = list(chain(*(_without(f"{base}/{place}", text) for place, text in reversed(places))))
@@ -185,6 +185,11 @@ def check_force_new_cluster(observed: Observation) -> Check:
         remedy = remedy.because("only a new pod is without that option")
         return Check.warn(name, f"{', '.join(pods)} started with it; {danger}", remedy)
     return Check.ok(name, "not set")
+
+
+def pods_forcing_new_cluster(observed: Observation) -> list[str]:
+    """Return the pods that have `--force-new-cluster`, which takes effect at each restart of their container."""
+    return [name for name, pod in observed.pods.items() if any(_forced(_etcd_of(observed, pod)))]
 
 
 def remedy_to_unforce_config_map(observed: Observation, origin: Origin) -> Remedy:

@@ -4,7 +4,12 @@ The obstacles to a repair are in `repair/decision.py`.
 """
 
 from replace_etcd.diagnosis import released_rollout
-from replace_etcd.diagnosis.etcd_start import check_etcd_start, check_force_new_cluster
+from replace_etcd.diagnosis.advice.new_pod import deletion_before
+from replace_etcd.diagnosis.etcd_start import (
+    check_etcd_start,
+    check_force_new_cluster,
+    pods_forcing_new_cluster,
+)
 from replace_etcd.diagnosis.incident import ObservedIncident
 from replace_etcd.kubernetes.kubectl_commands import stop_rollouts
 from replace_etcd.kubernetes.shapes.data_directory import data_ends_with_pod
@@ -64,4 +69,18 @@ def check_start_of_learners(observed: Observation) -> list[Check]:
     A preStop hook does no harm here: a learner Pod has none, and the pods that stop have no member.
     """
     joining = joining_for(joins_by_itself=False, flag=FlagPlace(pointer="", original="", existing=""))
-    return check_etcd_start(observed, joining, allows_pre_stop=True)
+    return [*check_etcd_start(observed, joining, allows_pre_stop=True), *_check_forcing_voters(observed)]
+
+
+def _check_forcing_voters(observed: Observation) -> list[Check]:
+    """Refuse a voter that would drop the new members when it restarts, with the writes that only they have."""
+    voters = [pod for pod in pods_forcing_new_cluster(observed) if pod in observed.following]
+    if not voters:
+        return []
+    evidence = f"{voters[0]} has started with it, and would leave the new members when its container restarts"
+    restore = Remedy.of(
+        f"stop the clients, save a snapshot of {voters[0]}, and recover with --from-snapshot FILE",
+        why="a restore creates every pod again",
+    )
+    remedy = deletion_before(restore, observed.member(voters[0]), observed, "so that it loses that option")
+    return [Check.refuse("--force-new-cluster", evidence, remedy)]

@@ -119,7 +119,10 @@ def check_released_rollout(observed: Observation, target: RecoveryTarget) -> lis
         return []
     if target.addition and not target.addition.joined:
         return Impact.KEEPS_TEMPLATE.concerns(*check_rollout_before_addition(incident, START_AGAIN))
-    return Impact.KEEPS_TEMPLATE.concerns(Check.warn(released_rollout.NAME, rollout.harm or rollout.release))
+    if rollout.harm:
+        stop = released_rollout.remedy_to_stop(observed.stateful_set, rollout, START_AGAIN)
+        return Impact.KEEPS_TEMPLATE.concerns(Check.refuse(released_rollout.NAME, rollout.harm, stop))
+    return Impact.KEEPS_TEMPLATE.concerns(Check.warn(released_rollout.NAME, rollout.release))
 
 
 async def why_not_all_can_stop(tools: Toolbox, target: RecoveryTarget, *, has_quorum: bool) -> Failure | None:

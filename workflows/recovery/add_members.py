@@ -46,7 +46,7 @@ async def carry_out(run: Run) -> Success:
     await run.step(Record.delete_recovery_record)
     if run.steps.journal.etcd is None:                            # steps up to 0.5.0 report no health here
         run.note_verified()
-    writes = SET_ASIDE if run.target.sets_other_history_aside else "no write was lost"
+    writes = SET_ASIDE if run.target.sets_other_history_aside else "no write of the voters was lost"
     return Success(f"every member is a voter again, with {', '.join(departed)}; nothing was restored, and {writes}")
 
 

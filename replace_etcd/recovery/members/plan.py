@@ -178,7 +178,7 @@ def check_data(target: RecoveryTarget) -> Check:
         )
     if unknown:
         return Check.warn("which data", [voters, *unknown, "that data is set aside, and stays on its volume"])
-    return Check.ok("which data", f"{voters}, and no volume has newer data")
+    return Check.ok("which data", f"{voters}, and no volume that was read has newer data")
 
 
 def members_to_schedule(target: RecoveryTarget) -> list[RecoveryMember]:
@@ -282,9 +282,8 @@ def of_additions(target: RecoveryTarget) -> list[str]:
     """Return the plan of the addition of members."""
     addition = addition_of(target)
     scripts = ", without the image's start scripts" if addition.skips_scripts else ""
-    writes = "lose no write of the voters" if target.sets_other_history_aside else "lose no write"
     return [
-        f"restore nothing, and {writes}: {', '.join(addition.voters)} and the clients keep running",
+        f"restore nothing, and lose no write of the voters: {', '.join(addition.voters)} and the clients keep running",
         *(f"not use {describe(candidate)}" for candidate in target.candidates),
         *([f"stop {', '.join(addition.to_add)}"] if addition.to_add else []),
         *(

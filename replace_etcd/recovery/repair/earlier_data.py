@@ -16,6 +16,7 @@ from itertools import dropwhile
 from replace_etcd.diagnosis.advice.combined import actions_of, cure_of_first_install
 from replace_etcd.diagnosis.causes.table import incident_of
 from replace_etcd.diagnosis.changes.earlier_data import (
+    BY_HAND,
     TO_EARLIER_VOLUMES,
     DataPaths,
     Moved,
@@ -77,10 +78,18 @@ def check_earlier_data(
         if with_log := _with_log(observed, edited_template(observed, repair.edits), volumes):
             return Judged(repair, [Check.ok(NAME, f"there is a write-ahead log for {enumerated(with_log)}")])
         if unsearched := _unsearched(volumes):
-            doubt = "if the members find no data, they form an empty cluster"
-            return Judged(repair, [Check.warn(NAME, [doubt, *unsearched])])
+            return Judged(repair, [_refuse_unsearched(repair, unsearched)])
     checks = _check_empty_cluster(observed, repair, volumes, claims)
     return Judged(changed(repair, has_no_data=True), checks)
+
+
+def _refuse_unsearched(repair: Repair, unsearched: list[str]) -> Check:
+    """Refuse a repair that could neither promise the data, nor say that the cluster is empty."""
+    doubt = "no member is known to have data, and members without data would form an empty cluster"
+    remedy = Remedy.of("check that the data directory on those volumes has member/wal").otherwise(
+        f"only if it has, or for an empty cluster, {actions_of(repair.remedy)}. Do that {BY_HAND}"
+    )
+    return Check.refuse(NAME, [doubt, *unsearched], remedy)
 
 
 def _check_empty_cluster(

@@ -27,6 +27,7 @@ from replace_etcd.models.etcd_diagnosis import ActionKind, Cure, EtcdDiagnosis
 from replace_etcd.models.in_words import enumerated
 from replace_etcd.models.plan import SNAPSHOT, Check
 from replace_etcd.models.recovery import Action, RecoveryRequest, RecoveryTarget, procedure_of_repair
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.repair import Repair, Space
 from replace_etcd.observation.access import client_secrets
 from replace_etcd.observation.value import Observation
@@ -35,6 +36,13 @@ from replace_etcd.settings import Settings
 
 UNEXAMINED = Repair(sentence="", needs_root=True)
 """Stands for a repair that only the examination can derive, after it has logged in as root."""
+
+NO_SNAPSHOT = (
+    "REPLACE_ETCD_SNAPSHOT_DIR is not set, so no snapshot can keep the history that the repair discards"
+)
+TO_KEEP_SNAPSHOT = Remedy.of("set that variable to a directory with free space").otherwise(
+    "if you cannot, add --local to the command"
+)
 
 
 def repair_in(target: RecoveryTarget) -> Repair:
@@ -115,8 +123,7 @@ def checks_of(observed: Observation, repair: Repair, missing: list[str], setting
     checks = [refuse_rights(observed.namespace, observed.name, missing)] if missing else []
     checks += check_restarts(observed, repair)
     if repair.space and settings.snapshot_dir is None:
-        evidence = "REPLACE_ETCD_SNAPSHOT_DIR is not set, so the history is discarded without a snapshot"
-        checks.append(Check.warn(SNAPSHOT, evidence, "set that variable to a directory with free space"))
+        checks.append(Check.refuse(SNAPSHOT, NO_SNAPSHOT, TO_KEEP_SNAPSHOT))
     return checks
 
 

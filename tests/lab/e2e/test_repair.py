@@ -98,7 +98,7 @@ async def test_quota_is_raised_only_while_argo_cd_and_its_parent_are_paused(tmp_
 @pytest.mark.tier("all")
 async def test_a_change_with_which_a_member_does_not_start_is_taken_back(tmp_path):
     """The script accepts no other quota, which no plan can know."""
-    async with product_in_lab(OPTIONS, tmp_path) as product:
+    async with product_in_lab(OPTIONS, tmp_path, REPLACE_ETCD_SNAPSHOT_DIR=str(tmp_path)) as product:
         troubles = Troubles(product)
         check = f'case "$*" in *={QUOTA}*) exec "$@" ;; esac; echo "the quota is fixed" >&2; exit 1'
         await troubles.lower_quota(
@@ -129,7 +129,7 @@ async def fill_with_alarm_of_first(product, key):
 @pytest.mark.tier("all")
 @pytest.mark.parametrize("key", ["one-key", "/registry/events/$i"], ids=["history", "live data"])
 async def test_alarm_of_a_member_that_returns_is_announced_and_cured_by_a_second_repair(tmp_path, key):
-    async with product_in_lab(OPTIONS, tmp_path) as product:
+    async with product_in_lab(OPTIONS, tmp_path, REPLACE_ETCD_SNAPSHOT_DIR=str(tmp_path)) as product:
         troubles = Troubles(product)
         await troubles.lower_quota()
         await fill_with_alarm_of_first(product, key)
@@ -171,7 +171,7 @@ async def test_probe_stays_suspended_until_a_member_that_returns_in_mid_run_has_
         "periodSeconds": 30,
         "failureThreshold": 30,
     }
-    async with product_in_lab(OPTIONS, tmp_path) as product:
+    async with product_in_lab(OPTIONS, tmp_path, REPLACE_ETCD_SNAPSHOT_DIR=str(tmp_path)) as product:
         troubles = Troubles(product)
         await troubles.lower_quota(livenessProbe=probe)
         await fill_with_alarm_of_first(product, "/registry/events/$i")

@@ -1,5 +1,6 @@
 """Advice asks the checks of the command that it names, and gives the remedy of a check that would refuse."""
 
+from copy import deepcopy
 from dataclasses import replace
 
 import pytest
@@ -7,7 +8,9 @@ import pytest
 from replace_etcd.diagnosis.advice.combined import remedy_for_healthy_etcd
 from replace_etcd.diagnosis.causes.table import incident_of
 from replace_etcd.diagnosis.next_action import assess
+from replace_etcd.diagnosis.recovery_checks import check_start_of_learners
 from replace_etcd.kubernetes.edits.halted_rollout import FORMER
+from replace_etcd.models.plan import any_refusal
 from replace_etcd.models.procedures import Runbook
 from replace_etcd.models.recovery import RecoveryRequest
 from replace_etcd.observation.value import MajorityView
@@ -114,6 +117,16 @@ def test_no_recovery_is_advised_that_the_stateful_set_rules_out(made, edit, word
     assert assess(observed).next.remedy.commands == [RECOVER]
     edit(observed.stateful_set)
     assert words in advice_without_run(observed)
+
+
+@pytest.mark.parametrize(("pod", "is_added"), [("etcd-0", False), ("etcd-1", True)])
+def test_no_member_joins_a_voter_whose_restart_would_force_a_new_cluster(pod, is_added):
+    observed = addition()
+    containers = deepcopy(observed.pods[pod]["spec"]["containers"])
+    containers[0]["args"].append("--force-new-cluster")
+    observed.pods[pod]["spec"] = observed.pods[pod]["spec"] | {"containers": containers}
+    assert (assess(observed).next.remedy.commands == [RECOVER]) is is_added
+    assert any_refusal(check_start_of_learners(observed)) is not is_added
 
 
 def test_no_replacement_is_advised_with_a_release_that_cannot_join():

@@ -113,13 +113,16 @@ def test_rollout_is_not_blamed_for_a_pod_that_it_has_not_reached_or_a_start_that
     ("procedure", "joined", "failed", "verdicts"),
     [
         (Procedure.ADD_MEMBERS, [], UNKNOWN, ["refuse"]),
-        (Procedure.ADD_MEMBERS, ["etcd-2"], UNKNOWN, ["warn"]),
+        (Procedure.ADD_MEMBERS, ["etcd-2"], UNKNOWN, ["refuse"]),
+        (Procedure.ADD_MEMBERS, ["etcd-2"], DAMAGED | {"revision": 1}, ["warn"]),
+        (Procedure.RESTORE, [], UNKNOWN, ["refuse"]),
         (Procedure.ADD_MEMBERS, [], DAMAGED, ["refuse"]),
         (Procedure.DELETE_OLD_DATA, [], DAMAGED, []),
     ],
 )
 def test_recovery_that_adds_members_is_judged_in_the_same_way(procedure, joined, failed, verdicts):
-    fields = {"procedure": procedure, "addition": Addition.model_construct(joined=joined)}
+    addition = Addition.model_construct(joined=joined) if procedure is Procedure.ADD_MEMBERS else None
+    fields = {"procedure": procedure, "addition": addition}
     observed = upgraded(OLD, OLD, failed, is_removed=True)
     checks = check_released_rollout(observed, target().model_copy(update=fields))
     assert [check.verdict for check in checks] == verdicts

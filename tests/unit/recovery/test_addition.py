@@ -5,15 +5,15 @@ import pytest
 from replace_etcd.etcd.histories import Comparison, Relation
 from replace_etcd.kubernetes.objects import Node, Pod
 from replace_etcd.models.recovery import Addition
-from replace_etcd.recovery.members.plan import check_data, check_taints, with_comparison
+from replace_etcd.recovery.members.plan import check_data, check_taints, of_additions, with_comparison
 from tests.unit.recovery.targets import copy, target
 
 
 @pytest.mark.parametrize(
     ("comparison", "trusts_voters", "verdict", "said"),
     [
-        (Comparison(Relation.BEHIND, "why", "etcd-1"), False, "ok", "no volume has newer data"),
-        (Comparison(Relation.SAME, "why"), False, "ok", "no volume has newer data"),
+        (Comparison(Relation.BEHIND, "why", "etcd-1"), False, "ok", "no volume that was read has newer data"),
+        (Comparison(Relation.SAME, "why"), False, "ok", "no volume that was read has newer data"),
         (
             Comparison(Relation.UNKNOWN, "why"),
             False,
@@ -30,6 +30,16 @@ def test_which_data_of_a_departed_member_may_be_the_right_data(comparison, trust
     addition = Addition(cluster_id="c1", update_strategy={}, revision="r", **members)
     check = check_data(target(addition=addition, candidates=[with_comparison(copy(1, 90), comparison)]))
     assert (check.verdict, said in check.evidence) == (verdict, True)
+
+
+def test_plan_promises_only_the_writes_of_the_voters():
+    addition = Addition(
+        cluster_id="c1", update_strategy={}, revision="r", voters=["etcd-0"], departed=["etcd-1"]
+    )
+    uncompared = with_comparison(copy(1, 90), Comparison(Relation.UNKNOWN, "why"))
+    assert (
+        "lose no write of the voters:" in of_additions(target(addition=addition, candidates=[uncompared]))[0]
+    )
 
 
 @pytest.mark.parametrize(

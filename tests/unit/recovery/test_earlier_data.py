@@ -121,7 +121,7 @@ def test_rollback_is_refused_beside_data_that_may_be_newer(trace, verdict):
     ("found", "verdict", "is_empty"),
     [
         (Searched(["etcd/member/wal"], ["etcd/member/snap/db"]), "ok", False),
-        (Searched(why_not="in use"), "warn", False),
+        (Searched(why_not="in use"), "refuse", False),
         (Searched(["old/member/wal"], ["old/member"]), "refuse", True),
         (Searched(), "ok", True),
     ],
