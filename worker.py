@@ -79,7 +79,7 @@ from replace_etcd.settings import Settings
 from replace_etcd.steps.step import options_of
 from replace_etcd.steps.step_errors import StepErrors
 from replace_etcd.steps.toolbox import TemporalIdentity, Toolbox
-from replace_etcd.temporal import replacements, service, upkeep
+from replace_etcd.temporal import access_control, replacements, service, upkeep
 from replace_etcd.temporal.task_queues import waits_of
 from replace_etcd.version import __version__
 from workflows.engine.delivery import DeliverAudit
@@ -405,6 +405,8 @@ async def run(settings: Settings, interceptors: Sequence[Interceptor] = ()) -> N
     client = await service.connect(runtime or logs.temporal_runtime(), compresses=settings.compress_history)
     for lack in await service.prepare_namespace(client):
         log.warning("a check of Temporal warns", check=lack.name, reason=lack.evidence, remedy=lack.remedy)
+    if not settings.temporal_is_protected:
+        await access_control.require(client)
     limit = TokenBucket(settings.api_qps, settings.api_burst)
     cluster = await admin_cluster.connect(os.environ.get("KUBECONFIG"), settings.context, limit)
     try:

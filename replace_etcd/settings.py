@@ -187,6 +187,11 @@ class Settings(BaseSettings):
         " the SQLite file ~/.local/state/replace-etcd/audit.db",
     )
 
+    temporal_is_protected: bool = Field(
+        default=False,
+        description="something else, such as a service mesh, keeps other clients away from Temporal, so the worker"
+        " may use a server that asks for no credential",
+    )
     require_approval: bool = Field(
         default=False, description="every replacement waits for approval, whatever its request says"
     )

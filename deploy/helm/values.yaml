@@ -15,7 +15,7 @@ namespaces: []
 userClusters: []
 
 # The Temporal namespace of the worker and the API (TEMPORAL_NAMESPACE), which must exist. If empty: default.
-# Name the server in settings.TEMPORAL_ADDRESS.
+# The server has no default: name it in settings.TEMPORAL_ADDRESS.
 temporalNamespace: ""
 
 # The admin cluster's name, where several share a Temporal namespace (docs/team/install.md#several-clusters).

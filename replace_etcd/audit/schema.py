@@ -17,6 +17,7 @@ from sqlalchemy.engine import URL, make_url
 from sqlalchemy.exc import ArgumentError, DBAPIError, ProgrammingError, SQLAlchemyError
 
 from replace_etcd.models.audit import ANSWERS, EventKind
+from replace_etcd.runtime.private_files import PRIVATE_FILE, PRIVATE_FOLDER, close_to_others
 
 POSTGRESQL = ("postgresql", "postgres")
 TIMEOUT_SECONDS = 5
@@ -158,11 +159,13 @@ def missing_driver(url: str) -> str:
 def _sqlite(url: URL) -> sa.Engine:
     if url.database and url.database != ":memory:":
         try:
-            Path(url.database).parent.mkdir(parents=True, exist_ok=True, mode=0o700)
+            Path(url.database).parent.mkdir(parents=True, exist_ok=True, mode=PRIVATE_FOLDER)
         except OSError as error:
             raise AuditUnavailable(
                 f"cannot create the directory of the audit: {error}; set REPLACE_ETCD_AUDIT to another path"
             ) from None
+        if "uri" not in url.query:
+            _keep_private(url.database)
     engine = sa.create_engine(url, connect_args={"timeout": TIMEOUT_SECONDS})
 
     # The driver begins no transaction for reads and DDL, so we begin them (SQLAlchemy, dialects/sqlite).
@@ -176,6 +179,14 @@ def _sqlite(url: URL) -> sa.Engine:
         connection.exec_driver_sql("BEGIN IMMEDIATE" if writes else "BEGIN")
 
     return engine
+
+
+def _keep_private(database: str) -> None:
+    """Create the file for its owner alone, whatever the umask. SQLite gives the same mode to the files beside it."""
+    with suppress(OSError):  # the file exists, or SQLite reports why it cannot be created
+        Path(database).touch(PRIVATE_FILE, exist_ok=False)
+    for suffix in ("", "-wal", "-shm", "-journal"):
+        close_to_others(Path(database + suffix))
 
 
 def _postgresql(url: URL) -> sa.Engine:

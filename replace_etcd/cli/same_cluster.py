@@ -17,7 +17,6 @@ from replace_etcd.models.discovery import Discovery, DiscoveryRequest
 from replace_etcd.temporal import replacements, worker_queries
 
 WORKER_SECONDS, WORKER_SECONDS_TO_READ = 60.0, 10.0
-SHOW_PLAN_FIRST = ("--require-approval", "--watch")
 CHEAPEST_SEARCH = "kube-system"
 """The namespace to ask about if none is given. All namespaces are searched only if that does not decide."""
 
@@ -36,14 +35,21 @@ async def require(client: Client, task_queue: str, user_cluster: str | None, con
     try:
         await _compare(client, task_queue, user_cluster, context, WORKER_SECONDS)
     except _NotCompared as why:
-        # The plugin would have shown the plan first, so the suggested command has to show it, too.
-        is_asked = invocation.command() == "start" and terminal.is_present()
         raise CliError(
             f"refused, because the worker of task queue {task_queue} may act on another cluster than your context:"
             f" {why}\nnothing was started or sent; to act on the worker's cluster, whichever that is:",
             Exit.REFUSED,
-            command=shlex.join(invocation.without_kubectl(*(SHOW_PLAN_FIRST if is_asked else ()))),
+            command=shlex.join(invocation.without_kubectl(*_options_to_ask())),
         ) from None
+
+
+def _options_to_ask() -> tuple[str, ...]:
+    """The plugin's `start` acts only after an approval, so the command that is suggested in its place has to, too."""
+    if invocation.command() != "start":
+        return ()
+    if terminal.is_present():
+        return ("--require-approval", "--watch")
+    return () if {"--yes", "-y"} & set(invocation.current.words) else ("--require-approval",)
 
 
 async def check(client: Client, task_queue: str, user_cluster: str | None, context: str | None) -> None:

@@ -16,10 +16,10 @@ from replace_etcd.kubernetes.cluster import NAMESPACE, AdminCluster
 from replace_etcd.local import LocalError
 from replace_etcd.local.server_host import QUEUES
 from replace_etcd.models.errors import Forbidden, ReplacementError
+from replace_etcd.runtime.private_files import PRIVATE_FOLDER, close_to_others
 from replace_etcd.runtime.waiting import waiting_for
 from replace_etcd.settings import state_directory
 
-PRIVATE = 0o700
 KEEP_SNAPSHOTS = timedelta(days=7)
 KNOWN_CLUSTER_SECONDS = 5.0
 """After this time without a response, the cluster that was last seen at the address is assumed."""
@@ -97,6 +97,8 @@ async def state_of(cluster: AdminCluster, address: str) -> State:
         _make_private(state.directory, state.directory / QUEUES, state.snapshots)
         if name != known:
             last_seen.write_text(name)
+        for path in (root.parent, *root.parent.glob("audit.db*"), last_seen, *state.directory.iterdir()):
+            close_to_others(path)
     except OSError as error:
         raise LocalError(
             f"the state directory cannot be used: {error}; set XDG_STATE_HOME to a directory of your own"
@@ -121,9 +123,9 @@ async def _uid_of(cluster: AdminCluster, *, is_known: bool) -> str:
 
 def _make_private(*directories: Path) -> None:
     for directory in directories:
-        directory.mkdir(mode=PRIVATE, parents=True, exist_ok=True)
+        directory.mkdir(mode=PRIVATE_FOLDER, parents=True, exist_ok=True)
         if directory.stat().st_uid != os.geteuid():
             raise PermissionError(f"{directory} belongs to another user")
-        directory.chmod(PRIVATE)
+        directory.chmod(PRIVATE_FOLDER)
         if directory.stat().st_mode & 0o077:
             raise PermissionError(f"the file system of {directory} does not keep other users out")

@@ -3,10 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from typing import Annotated
+
+from pydantic import AfterValidator
 
 from replace_etcd.models import Message
 from replace_etcd.models.advice import Instruction
 from replace_etcd.models.remedy import Remedy
+from replace_etcd.runtime.passwords import without_passwords
 
 
 class Failure(Message):
@@ -16,7 +20,7 @@ class Failure(Message):
     """The name of the step that has failed; the engine sets it."""
     cause: str
     """One sentence."""
-    said: str = ""
+    said: Annotated[str, AfterValidator(without_passwords)] = ""
     """The words of the tool that reported the failure, such as etcd, the scheduler or the API server."""
     findings: list[str] = []
     """Further statements, such as one for each pod."""

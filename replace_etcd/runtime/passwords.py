@@ -12,7 +12,7 @@ _PASSWORD_IN_URL = re.compile(r"(://[^\s/:@]*:)([^\s/]+)(?=@)")
 
 
 def without_passwords(line: str) -> str:
-    """Hide the passwords and tokens that a start script prints when it traces its commands."""
+    """Hide the passwords and tokens that have one of the usual forms."""
     return _PASSWORD_IN_URL.sub(r"\1***", _PASSWORD.sub(r"\1***", line))
 
 

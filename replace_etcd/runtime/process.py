@@ -20,6 +20,7 @@ from contextlib import suppress
 from typing import NoReturn
 
 from replace_etcd.runtime import defects
+from replace_etcd.runtime.private_files import UMASK
 
 YOUNG_OBJECTS = 50_000
 """Allocations between two garbage collections. With Python's default, imports and lists of pods trigger hundreds."""
@@ -27,6 +28,7 @@ YOUNG_OBJECTS = 50_000
 
 def run_and_exit(main: Callable[[], int | None]) -> NoReturn:
     """Run a main function and exit with its code; after an exception, print its line and exit with 1."""
+    os.umask(UMASK)
     _hide_tracebacks()
     gc.set_threshold(YOUNG_OBJECTS)
     if isinstance(sys.stdout, io.TextIOWrapper) and sys.platform == "win32":

@@ -18,10 +18,10 @@ from replace_etcd.models.errors import NotYet
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.in_words import size_in_words
 from replace_etcd.models.remedy import Remedy
+from replace_etcd.runtime.private_files import PRIVATE_FILE, PRIVATE_FOLDER
 from replace_etcd.settings import Settings
 from replace_etcd.snapshot.file import TrailingChecksum, space_needed
 
-PRIVATE_FILE, PRIVATE_FOLDER = 0o600, 0o700
 PART = ".part"
 BLOCK_BYTES = 2**20
 WAITING_SECONDS = 600.0

@@ -37,8 +37,10 @@ echo "== Installing Temporal, etcd and the chart"
 in_etcd wait --for create serviceaccount/default --timeout 1m
 in_etcd create --filename "$here/cluster.yaml"
 in_etcd wait --for condition=Ready pod/temporal --timeout 3m
+# Nobody else uses this cluster, so its Temporal asks for no credential.
 helm install replace-etcd "$chart" --namespace "$workers" \
-  --set "namespaces={$namespace}" --set "settings.TEMPORAL_ADDRESS=temporal.$namespace:7233"
+  --set "namespaces={$namespace}" --set "settings.TEMPORAL_ADDRESS=temporal.$namespace:7233" \
+  --set settings.REPLACE_ETCD_TEMPORAL_IS_PROTECTED=true
 named=$(in_workers get deployment replace-etcd-worker --output 'jsonpath={.spec.template.spec.containers[*].image}')
 [[ $named == "$image" ]] || fail "the chart names the image $named, and not $image"
 in_etcd rollout status statefulset/etcd --timeout 5m
@@ -57,7 +59,12 @@ in_etcd wait --for 'jsonpath={.status.containerStatuses[0].lastState.terminated.
 etcdctl_in etcd-0 put test/2 "after the damage"
 
 echo "== Replacing etcd-1"
-replace_etcd start "$namespace" --watch
+replace_etcd start "$namespace"
+is_waiting() { [[ $(replace_etcd status "$namespace" --json) =~ \"waiting_for\":\ ?\"approval ]]; }
+for _ in $(seq 100); do is_waiting && break; sleep 3; done
+is_waiting || fail "the replacement does not wait for approval"
+replace_etcd approve "$namespace" --by release-test
+replace_etcd watch "$namespace"
 
 echo "== Checking etcd"
 in_etcd rollout status statefulset/etcd --timeout 3m

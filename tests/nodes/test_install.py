@@ -116,6 +116,9 @@ async def test_installed_workers_replace_a_member(product, image, tmp_path, way,
     await run("kubectl label namespace replace-etcd pod-security.kubernetes.io/enforce=restricted")
     (commands,) = commands_of(way)
     commands = commands.replace("my-etcd", NAMESPACE)
+    address = "TEMPORAL_ADDRESS=temporal.example:7233"  # this Temporal asks for no credential
+    separator = ",settings." if way == "Helm" else "\n      - "
+    commands = commands.replace(address, f"{address}{separator}REPLACE_ETCD_TEMPORAL_IS_PROTECTED=true")
     if way == "Helm":  # with fewer permissions than the documentation's
         entry = {"name": NAMESPACE, "statefulSets": [name], "podDisruptionBudgets": [f"{name}-pdb"]}
         fewer = f"--set-json 'namespaces={json.dumps([entry])}' --set newVolumes=false,copyConfigMaps=false"

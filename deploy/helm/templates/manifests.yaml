@@ -1,4 +1,8 @@
 {{- /* The workloads of ../kubernetes with the values applied, so that no manifest is duplicated. */}}
+{{- /* Without a cluster, as in `helm template`, the Secret cannot be read. The worker then reports a missing address. */}}
+{{- if and (not (include "replace-etcd.setting" (list . "replace-etcd-worker" "TEMPORAL_ADDRESS"))) (lookup "v1" "Secret" .Release.Namespace "") }}
+  {{- fail "name your Temporal server: --set settings.TEMPORAL_ADDRESS=HOST:PORT" }}
+{{- end }}
 {{- $settings := dict }}
 {{- range .Files.Lines "kubernetes/settings.env" }}
   {{- if and . (not (hasPrefix "#" .)) }}

@@ -181,7 +181,7 @@ def started(run: Handle) -> str:
     return f"started {run.id} (run {run.run_id})" if run.run_id else f"started {run.id}"
 
 
-def print_started(run: Handle, *, as_json: bool) -> None:
+def print_started(run: Handle, *, as_json: bool, needs_approval: bool = False) -> None:
     """Print the ids of a run that was started without `--watch`."""
     if as_json:
         print_json({"workflow_id": run.id} | ({"run_id": run.run_id} if run.run_id else {}))
@@ -191,6 +191,11 @@ def print_started(run: Handle, *, as_json: bool) -> None:
     console.print(started(run) + ("" if run.run_id else fleet_note), markup=False)
     if after_start := kinds.of_run(run.id).after_start:
         print_line(console, after_start)
+    elif needs_approval:
+        print_lines(
+            console,
+            ["it waits for approval; once its plan is made, approve it with:", about_run("approve", run.id)],
+        )
     print_lines(console, ["follow it with:", about_run("watch", run.id)])
 
 

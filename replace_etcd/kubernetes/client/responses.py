@@ -17,6 +17,8 @@ from replace_etcd.models.errors import (
     OutcomeUnknown,
     Unauthenticated,
 )
+from replace_etcd.runtime.passwords import without_passwords
+from replace_etcd.runtime.shell_traces import without_marked_traces
 
 WITH_VERSION = "resourceVersion should not be set on objects to be created"
 MORE_THAN_ONE_PDB = "more than one PodDisruptionBudget"
@@ -33,8 +35,11 @@ def cluster_error(status: int, text: bytes, identity: str = "") -> ClusterError:
         answer = {}
     if not isinstance(answer, dict) or not answer:
         answer = {"message": text.decode(errors="replace").strip()[:500]}
-    reason, message = str(answer.get("reason", "")), str(answer.get("message", ""))
-    causes = (answer.get("details") or {}).get("causes") or []
+    reason, message = str(answer.get("reason", "")), without_passwords(str(answer.get("message", "")))
+    causes = [
+        {name: without_passwords(str(value)) for name, value in cause.items()}
+        for cause in (answer.get("details") or {}).get("causes") or []
+    ]
     if status == 401:
         return Unauthenticated(status, "Unauthorized", identity or message, causes)
     if status == 403:
@@ -101,7 +106,8 @@ def command_result(command: str, stderr: bytearray, status: bytearray) -> Comman
     """Parse the Status that ends an exec. Without a Status, the command may still be running."""
     if not status:
         raise ConnectionLost(f"{command}: the connection closed before the command's exit status arrived")
-    ended, errors = json.loads(status), stderr.decode(errors="replace")
+    ended = json.loads(status)
+    errors = without_passwords(without_marked_traces(stderr.decode(errors="replace")))
     if ended.get("status") == "Success":
         return CommandResult("", errors, 0)
     for cause in (ended.get("details") or {}).get("causes") or []:

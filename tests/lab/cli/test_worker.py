@@ -56,6 +56,22 @@ async def test_unreachable_temporal_is_reported_with_address_and_remedy() -> Non
     assert "set TEMPORAL_ADDRESS" in words
 
 
+async def test_temporal_without_access_control_is_refused_unless_something_else_protects_it(
+    tmp_path: Path, server: TemporalServer
+) -> None:
+    # This address is not the loopback's, and yet reaches the test's own server.
+    given = {
+        "TEMPORAL_ADDRESS": server.address.replace(LOOPBACK, "0.0.0.0"),  # noqa: S104
+        "KUBECONFIG": f"{tmp_path}/none",
+    }
+    refused = await last_words(await start(**given))
+    assert "admits a client without a credential" in refused
+    assert "set REPLACE_ETCD_TEMPORAL_IS_PROTECTED=true" in refused
+    assert given["KUBECONFIG"] in await last_words(
+        await start(**given, REPLACE_ETCD_TEMPORAL_IS_PROTECTED="true")
+    )
+
+
 async def test_a_wrong_setting_is_named() -> None:
     words = await last_words(await start(REPLACE_ETCD_EVICTION_GRACE_SECONDS="soon"))
     assert "REPLACE_ETCD_EVICTION_GRACE_SECONDS" in words

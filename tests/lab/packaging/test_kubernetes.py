@@ -109,6 +109,7 @@ def test_the_chart_follows_its_values() -> None:
     settings = found["ConfigMap", "replace-etcd-settings"]["data"]
     assert settings["REPLACE_ETCD_SNAPSHOT_DIR"] == "/snapshots"
     assert settings["REPLACE_ETCD_ADMIN_CLUSTER"] == "berlin"
+    assert "TEMPORAL_ADDRESS" not in settings
     volumes = found["Deployment", "replace-etcd-worker"]["spec"]["template"]["spec"]["volumes"]
     assert {"name": "snapshots", "persistentVolumeClaim": {"claimName": "kept"}} in volumes
 
@@ -144,6 +145,8 @@ def container_of(deployment: Json) -> Json:
         ("recovery=false", "Recovery is OFF", "The API has no audit"),
         ("recovery=true", "The HTTP API is OFF", "Recovery is OFF"),
         ("api=true", "The API has no audit", "The HTTP API is OFF"),
+        ("settings.REPLACE_ETCD_REQUIRE_APPROVAL=false", "Approval is OFF", "SQLite"),
+        ("recovery=false", "Recovery is OFF", "Approval is OFF"),
         ("events=false", "These permissions are OFF: drainNodes, events.", "readLogs"),
         ("snapshotClaim=kept", "The audit is OFF", "Snapshots"),
         ("settings.REPLACE_ETCD_SNAPSHOT_DIR=/snapshots", "Snapshots have no claim", "Snapshots are OFF"),
@@ -220,6 +223,10 @@ def test_the_worker_kubeconfig_has_only_the_service_account_s_token(cluster: Adm
 @pytest.mark.parametrize("way", ["Kustomize", pytest.param("Helm", marks=pytest.mark.needs("helm"))])
 def test_the_commands_install_a_worker_with_its_rights(cluster: AdminShell, way: str) -> None:
     (commands,) = commands_of(way)
+    assert "APPROVAL" not in commands
+    if way == "Helm":
+        with pytest.raises(AssertionError, match="name your Temporal server"):
+            cluster.run(commands.replace("TEMPORAL_ADDRESS", "OTHER"))
     cluster.run(commands)
     assert "exec" in cluster.run(f"{AS_WORKER} --namespace {OTHER_PRODUCT}")
     assert "exec" not in cluster.run(f"{AS_WORKER} --namespace {USER_CLUSTERS[0]}")
@@ -229,6 +236,7 @@ def test_the_commands_install_a_worker_with_its_rights(cluster: AdminShell, way:
     ]
     assert settings["data"]["TEMPORAL_ADDRESS"] == "temporal.example:7233"
     assert settings["data"]["REPLACE_ETCD_NAMESPACES"] == OTHER_PRODUCT
+    assert settings["data"]["REPLACE_ETCD_REQUIRE_APPROVAL"] == "true"
 
     cluster.run("kubectl apply --kustomize deploy/kubernetes/api")
     cluster.run("kubectl label namespace replace-etcd pod-security.kubernetes.io/enforce=restricted")
