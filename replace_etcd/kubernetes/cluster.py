@@ -256,8 +256,8 @@ class AdminCluster(Protocol):
     ) -> str:
         """Return the last lines of a container's log, or of the log of its `previous` run.
 
-        Without `lines`, return the log's beginning. `since_seconds` is measured by the node's clock. `silence`
-        replaces the seconds after which the client gives up.
+        A shell's traces are left out. Without `lines`, return the log's beginning. `since_seconds` is measured by the
+        node's clock. `silence` replaces the seconds after which the client gives up.
         """
 
     async def permitted(

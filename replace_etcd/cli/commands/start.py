@@ -172,7 +172,8 @@ def start(
     Refused, with exit code 3, if a replacement in this namespace is already running.
 
     In local mode, and as a kubectl plugin in a terminal, the command shows the plan,
-    asks, and follows the replacement. In local mode, the same command continues
+    asks, and follows the replacement. Without a terminal and without --yes, the plugin's
+    run on a shared worker waits for approval. In local mode, the same command continues
     a replacement that was interrupted.
 
     Exit codes with --watch, or in local mode: 0 replaced, 2 bad input,
@@ -216,7 +217,7 @@ async def _start(input_text: Text, fields: dict[str, Any], show: Show, *, is_fle
     # Whoever gives --require-approval wants a person to approve, so --yes does not answer that.
     for_a_person = "require_approval" in fields or getattr(request, "require_approval", False)
     asks = plugin_asks() and not request.dry_run and not (yes and for_a_person)
-    if asks:
+    if asks or (same_cluster.applies() and not (yes or request.dry_run)):
         request = kinds.of_request(request).with_approval(request)
     async with connection.connect() as client:
         run = await start_on_shared_worker(client, request)
@@ -228,7 +229,7 @@ async def _start(input_text: Text, fields: dict[str, Any], show: Show, *, is_fle
             if approver and not (approver.has_answered or for_a_person):
                 await _withdraw(run)
             raise
-    print_started(run, as_json=show.as_json)
+    print_started(run, as_json=show.as_json, needs_approval=getattr(request, "require_approval", False))
     return Exit.OK
 
 

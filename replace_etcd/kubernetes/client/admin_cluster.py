@@ -3,14 +3,15 @@
 import json
 import math
 import os
-from collections.abc import AsyncGenerator, AsyncIterator
-from contextlib import aclosing
+from collections.abc import AsyncGenerator, AsyncIterator, Callable
+from contextlib import aclosing, suppress
 from dataclasses import replace
 from datetime import datetime
 from functools import partial
 from typing import Any
 from urllib.parse import urlencode
 
+from replace_etcd.kubernetes.client import container_output
 from replace_etcd.kubernetes.client.admin_access import from_kubeconfig, from_pod
 from replace_etcd.kubernetes.client.api_server import JSON, LIST_OF_METADATA, ONLY_METADATA, ApiServer
 from replace_etcd.kubernetes.client.configuration import ConfigException, Configuration, Overrides
@@ -28,6 +29,7 @@ from replace_etcd.kubernetes.client.responses import (
 from replace_etcd.kubernetes.client.websocket import ConnectionBroken, WebSockets
 from replace_etcd.kubernetes.cluster import (
     CUT_OFF,
+    EVENT,
     FIELD_MANAGER,
     POD,
     CommandResult,
@@ -40,7 +42,15 @@ from replace_etcd.kubernetes.cluster import (
     Source,
 )
 from replace_etcd.kubernetes.objects import Object, R, Resource, ResourceRule
-from replace_etcd.models.errors import ClusterError, ConnectionLost, Forbidden, NotYet, Unauthenticated
+from replace_etcd.models.errors import (
+    ClusterError,
+    ConnectionLost,
+    Forbidden,
+    NotYet,
+    Unauthenticated,
+    Unreachable,
+)
+from replace_etcd.runtime.shell_traces import without_traces
 from replace_etcd.runtime.time_limit import OutOfTime, time_limit
 from replace_etcd.runtime.token_bucket import TokenBucket
 
@@ -51,6 +61,8 @@ PAGE_SIZE = 500
 LOG_BYTES = 8 * 2**20
 """The API server truncates a longer log at its end, which is where the cause of a crash is logged."""
 FIRST_LOG_BYTES = 2**17
+EARLIER_LINES = 500
+"""Lines that are read before the wanted lines of a log, because a trace may have begun there."""
 ANONYMOUS = '"system:anonymous"'
 # The channels of an exec. Only a Status on the last one says that the command has ended
 # (https://github.com/kubernetes/kubernetes/blob/master/staging/src/k8s.io/kubelet/pkg/cri/streaming/remotecommand/websocket.go).
@@ -76,8 +88,11 @@ class KubernetesCluster:
     async def get(self, kind: Kind[R], name: str, namespace: str | None = None) -> R | None:
         accept = ONLY_METADATA if kind.is_only_metadata else JSON
         try:
-            return kind.view(
-                json.loads(await self._server.request_bytes("GET", kind.path(namespace, name), accept=accept))
+            return _view(
+                kind,
+                json.loads(
+                    await self._server.request_bytes("GET", kind.path(namespace, name), accept=accept)
+                ),
             )
         except ClusterError as error:
             if error.status == 404:
@@ -114,10 +129,31 @@ class KubernetesCluster:
         accept = LIST_OF_METADATA if kind.is_only_metadata else JSON
         while True:
             answer = await self._server.request("GET", kind.path(namespace), query, accept=accept)
-            yield [kind.view(item) for item in answer["items"] or []]
+            items = answer["items"] or []
+            if kind == EVENT:
+                await self._clean_events(items)
+            yield [_view(kind, item) for item in items]
             if not (following := answer.get("metadata", {}).get("continue")):
                 return
             query["continue"] = following
+
+    async def _clean_events(self, events: list[Object]) -> None:
+        for event in (each for each in events if each.get("message")):
+            clean, subject = partial(container_output.clean_report, event["message"]), event["involvedObject"]
+            event["message"] = await self._cleaned(
+                clean, subject.get("namespace"), subject.get("name", ""), container_output.traces_a_handler
+            )
+
+    async def _cleaned(
+        self, clean: Callable[..., str], namespace: str | None, pod: str, traces: Callable[[Object], bool]
+    ) -> str:
+        """Return a pod's output without traces. The manifest is read only if it decides about a line."""
+        if_traced, otherwise = clean(is_traced=True), clean(is_traced=False)
+        if if_traced != otherwise:
+            with suppress(ClusterError, Unreachable):  # what a manifest that cannot be read says is unknown
+                if (found := await self.get(POD, pod, namespace)) and not traces(found.json):
+                    return otherwise
+        return if_traced
 
     async def create(
         self,
@@ -129,15 +165,17 @@ class KubernetesCluster:
     ) -> R:
         query = {**MANAGER, "dryRun": "All"} if dry_run else MANAGER
         body = Resource(manifest).json
-        return kind.view(await self._server.request("POST", kind.path(namespace), query, body))
+        return _view(kind, await self._server.request("POST", kind.path(namespace), query, body))
 
     async def replace(self, kind: Kind[R], manifest: Object | Resource) -> R:
         wanted = Resource(manifest)
         path = kind.path(wanted.namespace or None, wanted.name)
-        return kind.view(await self._server.request("PUT", path, MANAGER, wanted.json))
+        return _view(kind, await self._server.request("PUT", path, MANAGER, wanted.json))
 
     async def patch(self, kind: Kind[R], name: str, namespace: str | None, operations: Patch) -> R:
-        return kind.view(await self._server.request("PATCH", kind.path(namespace, name), MANAGER, operations))
+        return _view(
+            kind, await self._server.request("PATCH", kind.path(namespace, name), MANAGER, operations)
+        )
 
     async def delete(
         self,
@@ -206,7 +244,7 @@ class KubernetesCluster:
             nonlocal since
             start, since = since, None
             async for change in self._server.watch(kind, name, namespace, start):
-                found = None if change is None else kind.view(change)
+                found = None if change is None else _view(kind, change)
                 if condition(found):
                     return [found]
             return []
@@ -331,11 +369,14 @@ class KubernetesCluster:
         silence: float | None = None,
     ) -> str:
         query = {"container": container, "limitBytes": str(LOG_BYTES if lines else FIRST_LOG_BYTES)}
-        query |= {"tailLines": str(lines)} if lines else {}
+        query |= {"tailLines": str(lines + EARLIER_LINES)} if lines else {}
         query |= {"previous": "true"} if previous else {}
         query |= {"sinceSeconds": str(since_seconds)} if since_seconds else {}
         log = await self._server.request_bytes("GET", POD.path(namespace, pod, "log"), query, silence=silence)
-        return log.decode(errors="replace")
+        clean = partial(without_traces, log.decode(errors="replace"))
+        traces = partial(container_output.traces_its_script, container=container)
+        text = await self._cleaned(clean, namespace, pod, traces)
+        return "\n".join(text.split("\n")[-lines - text.endswith("\n") :]) if lines else text
 
     async def permitted(
         self,
@@ -392,6 +433,12 @@ class KubernetesCluster:
 
 class _TooLong(Exception):
     """A command has printed more than its caller wants."""
+
+
+def _view(kind: Kind[R], received: Object) -> R:
+    if kind == POD:
+        container_output.clean_status(received)
+    return kind.view(received)
 
 
 def _delete_options(preconditions: dict[str, str], grace: int | None) -> Object:

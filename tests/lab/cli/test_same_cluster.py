@@ -242,7 +242,9 @@ async def test_with_an_old_worker_reading_warns_and_the_printed_command_starts(
     client, script, ann, terminal, user_cluster
 ):
     async with worker_in(None, client, script):
-        refused = await ann.runs("-n", user_cluster, "start", "--json", code=3)
+        unasked = await ann.runs("-n", user_cluster, "start", code=3)
+        assert unasked.text.splitlines()[-1].endswith(" --require-approval")
+        refused = await ann.runs("-n", user_cluster, "start", "--yes", "--json", code=3)
         name, *words = shlex.split(refused.text.splitlines()[-1])
         assert (name, refused.out, "preflight" in script.calls) == ("replace-etcd", "", False)
         assert (await terminal(*words)).json["workflow_id"] == f"replace-etcd.{user_cluster}"
@@ -275,12 +277,12 @@ async def test_in_a_terminal_nothing_is_changed_before_the_answer(
     assert "remove_member" in script.calls
 
 
-async def test_yes_and_scripts_are_not_asked(client, script, clusters, ann, user_cluster):
+async def test_yes_is_not_asked(client, script, clusters, ann, user_cluster):
     async with worker_in(clusters[0], client, script):
         with_yes = await (await ann.begins("start", user_cluster, "--yes", terminal=True)).ends(0)
         assert (IN_BERLIN in with_yes.text, QUESTION in with_yes.text) == (True, False)
 
-        started = json.loads((await ann.runs("start", user_cluster, "--json")).out)
+        started = json.loads((await ann.runs("start", user_cluster, "--yes", "--json")).out)
         assert started.keys() == {"workflow_id", "run_id"}
         ended = json.loads((await ann.runs("watch", user_cluster, "--json")).out)
         assert (ended["approved_by"], ended["plan"]["cluster"]) == (None, BERLIN.model_dump())
@@ -289,6 +291,22 @@ async def test_yes_and_scripts_are_not_asked(client, script, clusters, ann, user
         await (await ann.begins("start", user_cluster, *both, terminal=True)).ends(0)
         await asyncio.wait_for(waiting(client.get_workflow_handle(started["workflow_id"])), 60)
         await ann.runs("decline", user_cluster)
+
+
+@pytest.mark.parametrize("options", [(), ("--watch",), ("--input", '{"require_approval": false}')])
+async def test_without_a_terminal_and_without_yes_the_run_waits(
+    client, script, clusters, ann, user_cluster, options
+):
+    async with worker_in(clusters[0], client, script):
+        command = await ann.begins("start", user_cluster, *options)
+        await command.shows(f"replace-etcd.{user_cluster}")
+        if "--watch" not in options:
+            assert "it waits for approval" in (await command.ends(0)).text
+        await asyncio.wait_for(waiting(client.get_workflow_handle(f"replace-etcd.{user_cluster}")), 60)
+        assert set(script.calls) == {"preflight"}
+        await ann.runs("approve", user_cluster)
+        await (command.ends(0) if "--watch" in options else ann.runs("watch", user_cluster))
+    assert "remove_member" in script.calls
 
 
 async def test_a_node_and_a_recovery_name_their_cluster_and_ask(client, script, clusters, ann, user_cluster):

@@ -21,6 +21,7 @@ from replace_etcd.preflight.failed_check import remedy_for_failed_check
 from replace_etcd.settings import Settings
 
 OBJECT = {"metadata": {"name": "a", "resourceVersion": "1"}, "status": {"allowed": True}}
+LOG_LINE = '{"level":"info","msg":"ready"}\n'
 BREAK = "the connection breaks"
 BREAK_IN_BODY = "the connection breaks after a part of the answer"
 READS = {
@@ -78,7 +79,7 @@ class Server:
             if not failure:
                 await response.send_bytes(b'\3{"status":"Success"}')
             return response
-        text = json.dumps(OBJECT | {"items": [OBJECT]})
+        text = LOG_LINE if request.path.endswith("/log") else json.dumps(OBJECT | {"items": [OBJECT]})
         if failure:
             response = web.StreamResponse(headers={"Content-Length": str(len(text))})
             await response.prepare(request)
@@ -194,7 +195,7 @@ async def test_read_ends_after_a_silence_and_not_after_a_total_time(monkeypatch)
         await response.prepare(request)
         for _ in range(5):
             arrived.clear()
-            await response.write(b"line\n")
+            await response.write(LOG_LINE.encode())
             await arrived.wait()
             skipped[0] += api_server.REQUEST_SECONDS / 2
         if "previous" in request.query:
@@ -207,7 +208,7 @@ async def test_read_ends_after_a_silence_and_not_after_a_total_time(monkeypatch)
     monkeypatch.setattr(loop, "time", lambda: real_time() + skipped[0])
     monkeypatch.setattr(asyncio.Timeout, "reschedule", note_progress)
     async with client_of(slowly) as cluster:
-        assert await cluster.read_log("shop", "a", "etcd", lines=5) == "line\n" * 5
+        assert await cluster.read_log("shop", "a", "etcd", lines=5) == LOG_LINE * 5
         with pytest.raises(Unreachable, match="GET /api/v1/namespaces/shop/pods/a/log: no answer"):
             await cluster.read_log("shop", "a", "etcd", lines=5, previous=True)
         ended.set()

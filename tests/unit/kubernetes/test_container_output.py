@@ -1,0 +1,200 @@
+"""The client returns no trace of a shell, wherever the kubelet reports a container's output. Real shells write it."""
+
+import json
+import shutil
+import subprocess
+
+import pytest
+from aiohttp import web
+
+from replace_etcd.diagnosis.evidence.etcd_log import is_etcd_log, last_error, read_log
+from replace_etcd.kubernetes.client.responses import cluster_error, command_result
+from replace_etcd.kubernetes.cluster import EVENT, POD
+from replace_etcd.models.errors import CommandFailed
+from replace_etcd.runtime.shell_traces import without_traces
+from tests.unit.diagnosis.real_logs import LOGS, RELEASES
+from tests.unit.kubernetes.test_repeated_reads import client_of
+
+SECRET = "Zq7hunter"
+ERROR = "the volume needs a setup"
+USES = f"""
+[ -n "$PW" ]
+true user add "root:$PW" --fail
+copy=$(echo "$PW" | cat)
+printf '%s' "$(printf '%s' "$PW")" | cat >/dev/null
+true "first line
+$PW
+password: $PW
+it's $PW too"
+printf 'waiting...' >&2
+true login "$PW"
+echo "{ERROR}" >&2
+exit 1
+"""
+SHELLS = {"bash": ["bash"], "sh": ["sh"], "busybox": ["busybox", "sh"]}
+WAYS = {
+    "set -x": ([], "set -x"),
+    "option -x": (["-x"], ""),
+    "set -eux": ([], "set -eux"),
+    "set -xv": ([], "set -xv"),
+    "PS4 of zsh": (["-x"], "PS4='+zsh:7> '"),
+    "PS4 with a place": ([], "PS4='[start.sh:12] '; set -x"),
+    "PS4 with a level": ([], "PS4='DEBUG: '; set -x"),
+    "empty PS4": ([], "PS4=; set -x"),
+}
+
+
+def output_of(*command):
+    ended = subprocess.run(
+        command, env={"PW": SECRET, "PATH": "/usr/bin:/bin"}, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
+        text=True, check=False, timeout=60,
+    )  # fmt: skip
+    return ended.stdout
+
+
+TRACE = output_of("bash", "-xc", USES)
+
+
+def pod(command=("/start.sh",), message="", **container):
+    ended = {"terminated": {"message": message}}
+    status = {"name": "etcd", "state": ended, "lastState": ended}
+    return {
+        "metadata": {"name": "a"},
+        "spec": {"containers": [{"name": "etcd", "command": command, **container}]},
+        "status": {"containerStatuses": [status], "initContainerStatuses": [status]},
+    }
+
+
+def api_server(manifest, log="", event=""):
+    async def handle(request):
+        if request.path.endswith("/log"):
+            return web.Response(
+                text="".join(log.splitlines(keepends=True)[-int(request.query["tailLines"]) :])
+            )
+        if request.path.endswith("/events"):
+            subject = {"kind": "Pod", "namespace": "shop", "name": "a"}
+            return web.json_response({"items": [{"message": event, "involvedObject": subject}]})
+        if manifest is None:
+            return web.json_response({}, status=403)
+        return web.json_response({"items": [manifest]} if request.path.endswith("/pods") else manifest)
+
+    return client_of(handle)
+
+
+async def log_of(log, manifest, lines=100):
+    async with api_server(manifest, log) as cluster:
+        return await cluster.read_log("shop", "a", "etcd", lines=lines)
+
+
+@pytest.mark.parametrize("way", WAYS)
+@pytest.mark.parametrize("shell", [name for name in SHELLS if shutil.which(name)])
+async def test_log_has_the_error_and_no_trace(shell, way, tmp_path):
+    """The script is in the image, so only the log shows that it traces."""
+    options, first = WAYS[way]
+    (tmp_path / "start.sh").write_text(first + USES)
+    written = output_of(*SHELLS[shell], *options, str(tmp_path / "start.sh"))
+    log = await log_of(written, pod())
+    assert SECRET in written
+    assert SECRET not in log
+    assert ERROR in log.splitlines()
+
+
+@pytest.mark.parametrize(
+    ("script", "error"),
+    [
+        ('no-such-program -u "root:$PW"', "no-such-program: command not found"),
+        ('cat /no/such/file; true "$PW"', "No such file or directory"),
+        ('[ -n "$PW" ]; cat >&2 <<END\nthe volume needs a setup\nEND', ERROR),
+        ("true \"$PW\"; printf 'setup %s ended\\n' 7", "setup 7 ended"),
+    ],
+)
+async def test_errors_of_programs_and_of_the_shell_stay(script, error):
+    log = await log_of(output_of("bash", "-xc", script), pod())
+    assert error in log
+    assert SECRET not in log
+
+
+async def test_set_v_prints_no_line_of_the_script(tmp_path):
+    (tmp_path / "start.sh").write_text(f'set -v\ntrue login {SECRET}\necho "{ERROR}" >&2\n')
+    assert await log_of(output_of("bash", str(tmp_path / "start.sh")), pod()) == f"{ERROR}\n"
+
+
+@pytest.mark.parametrize(
+    "manifest",
+    [
+        pod(["sh", "-c", "set -e -o pipefail -x\nlogin"]),
+        pod(["bash", "-euxc", "login"]),
+        pod(env=[{"name": "PS4", "value": "run "}]),
+        pod(env=[{"name": "SHELLOPTS", "value": "xtrace"}]),
+        None,
+    ],
+)
+async def test_trace_without_any_sign_is_dropped_unless_the_manifest_rules_it_out(manifest):
+    assert await log_of(f"run login {SECRET}\nlogin: access denied\n", manifest) == "login: access denied\n"
+
+
+async def test_output_without_a_trace_stays_whole():
+    log = "waiting for the peers\n+------+\nC++ and etcd 3.5+ are here\nstarting with --name a\n"
+    assert await log_of(log, pod(["sh", "-ec", "start"])) == log
+
+
+async def test_last_lines_do_not_begin_inside_a_trace():
+    log = output_of("sh", "-xc", 'true "a\nb\nc\n$PW\n$PW"; cat /no/such/file')
+    assert await log_of(log, pod(), lines=3) == "cat: /no/such/file: No such file or directory\n"
+
+
+def test_log_may_be_cut_anywhere():
+    for start in range(len(TRACE)):
+        assert SECRET not in without_traces(TRACE[start:])
+        assert SECRET not in without_traces(TRACE[:start])
+
+
+@pytest.mark.parametrize("release", RELEASES)
+def test_etcd_is_understood_as_before_behind_a_trace(release):
+    for log in (scenario["log"] for scenario in LOGS[release].values()):
+        cleaned = without_traces(f"+ login {SECRET}\n+ exec etcd\n{log}")
+        for read in (read_log, last_error, is_etcd_log):
+            assert read(cleaned) == read(log)
+
+
+@pytest.mark.parametrize("message", [TRACE, f"{'x' * 2048} {SECRET}\nsetup has failed\n"])
+async def test_termination_message_has_no_trace(message):
+    async with api_server(pod(message=message)) as cluster:
+        for found in (await cluster.get(POD, "a", "shop"), *await cluster.find(POD, "shop")):
+            assert SECRET not in json.dumps(found)
+            assert "setup" in found.container("etcd").last_termination.message
+
+
+@pytest.mark.parametrize(
+    "message",
+    [
+        f"Readiness probe failed: {TRACE}",
+        f"(combined from similar events): Liveness probe failed: {TRACE}",
+        f"Startup probe failed: run login {SECRET}\nsetup has failed",
+        'Exec lifecycle hook ([/stop.sh]) for Container "etcd" in Pod "a" failed - error: command \'/stop.sh\''
+        f" exited with 1: {TRACE}, message: {json.dumps(TRACE)}",
+    ],
+)
+async def test_event_of_a_probe_or_a_hook_has_no_trace(message):
+    manifest = pod(startupProbe={"exec": {"command": ["sh", "-x", "/probe.sh"]}})
+    async with api_server(manifest, event=message) as cluster:
+        (event,) = await cluster.find(EVENT, "shop")
+    assert SECRET not in event.message
+    assert event.message.startswith(message[:22])
+    assert "setup" in event.message
+
+
+def test_error_of_a_command_has_no_trace_and_no_password():
+    stderr = f"+ etcdctl --user 'a\n{SECRET}'\nError: cannot reach https://root:{SECRET}@a\n"
+    result = command_result("sh", bytearray(stderr.encode()), bytearray(b'{"status": "Success"}'))
+    assert result.stderr == "Error: cannot reach https://root:***@a\n"
+    assert str(CommandFailed("etcdctl", 1, f"bad token={SECRET}")).endswith("bad token=***")
+
+
+def test_error_of_a_webhook_has_no_password():
+    said = f'admission webhook "policy" denied the request: ROOT_PASSWORD={SECRET} is not allowed'
+    error = cluster_error(
+        400, json.dumps({"message": said, "details": {"causes": [{"message": said}]}}).encode()
+    )
+    assert SECRET not in f"{error} {error.message} {error.causes}"
+    assert "ROOT_PASSWORD=*** is not allowed" in str(error)
