@@ -1,13 +1,14 @@
 # A complete installation: Temporal on PostgreSQL, its Web UI, and the worker of this project.
 #
-#   sh deploy/compose/create-env.sh ~/.kube/admin-cluster    # once: writes .env with new passwords (.env.example)
-#   docker compose up --build --detach || docker compose logs files temporal-schema
+#   sh deploy/compose/create-env.sh ~/.kube/admin-cluster    # writes .env (.env.example) and credentials/
+#   docker compose up --build --detach || docker compose logs setup files temporal-schema
 #
-# Web UI: http://127.0.0.1:8080, gRPC: 127.0.0.1:7233, HTTP API: http://127.0.0.1:7243. Temporal has no
-# authentication here, so every port is bound to the loopback. Add an authenticating proxy before you expose a port.
+# Every process of a Linux host reaches the containers' addresses. So Temporal and its Web UI listen only on the loopback
+# of their containers, each behind Caddy. gRPC (127.0.0.1:7233) and the HTTP API (https://127.0.0.1:7243) require the
+# client certificate, and the Web UI (http://127.0.0.1:8080) requires a password. The first command says how to connect.
 #
 # The layout is that of Temporal's own files (temporalio/samples-server, compose/docker-compose-postgres.yml). The
-# server and its tools have the release that `make demo` runs. docs/team/compose.md says how this is tested.
+# server and its tools have the release that `make demo` runs.
 name: replace-etcd
 
 # Only the worker builds this image: Docker can refuse builds that write one tag at the same time. No registry has it.
@@ -15,18 +16,28 @@ x-image: &image
   image: replace-etcd:0.9.0
   pull_policy: never
 
+# The owner of the kubeconfig and of the credentials. Temporal's images have the user 1000, and whoever has that ID on
+# the host could read their variables and files in /proc.
+x-user: &user ${WORKER_USER:-10001:10001}
+
 services:
-  # Copies the scripts and Temporal's configuration into a volume, then exits. The other containers cannot mount the
-  # originals: under umask 027 or 077, only you and root can read a checkout.
+  # Copies the scripts, the configuration, the credentials and Caddy into a volume, then exits.
   setup:
-    image: postgres:16.13
+    image: caddy:2.11.2
     user: "0:0"
     network_mode: none
+    environment:
+      WORKER_USER: *user
+      API_USER: &api-user ${API_USER:-10001:10001}
     volumes:
       - ./deploy/compose:/originals:ro
+      - type: bind
+        source: ./credentials
+        target: /credentials
+        read_only: true
+        bind: {create_host_path: false}
       - setup:/setup
-    tmpfs: [/var/lib/postgresql/data]  # else each start leaves an empty volume of the image behind
-    entrypoint: ["/bin/sh", "-c", "install -m 644 /originals/*.sh /originals/*.yaml /setup"]
+    entrypoint: ["/bin/sh", "/originals/fill-volume.sh", "/credentials", "/setup"]
 
   postgresql:
     image: postgres:16.13
@@ -50,6 +61,7 @@ services:
     depends_on:
       setup: {condition: service_completed_successfully}
       postgresql: {condition: service_healthy}
+    user: *user
     environment: &database
       DB: postgres12
       DB_PORT: "5432"
@@ -66,9 +78,12 @@ services:
     restart: unless-stopped
     depends_on:
       temporal-schema: {condition: service_completed_successfully}
+    user: *user
     environment:
       <<: *database
-      BIND_ON_IP: 0.0.0.0
+      BIND_ON_IP: 127.0.0.1  # for all of Temporal's services and their membership ports
+      FRONTEND_GRPC_PORT: "17233"
+      FRONTEND_HTTP_PORT: "17243"
       DYNAMIC_CONFIG_FILE_PATH: /setup/dynamic-config.yaml
     networks: [database, temporal]
     ports:
@@ -76,8 +91,9 @@ services:
       - "127.0.0.1:7243:7243"
     volumes:
       - setup:/setup:ro
+    entrypoint: ["/bin/sh", "/setup/behind-proxy.sh", "/setup/temporal.caddyfile", "/etc/temporal/entrypoint.sh"]
     healthcheck:
-      test: ["CMD", "nc", "-z", "localhost", "7233"]
+      test: ["CMD-SHELL", "nc -z 127.0.0.1 17233 && nc -z 127.0.0.1 7233"]
       interval: 2s
       timeout: 3s
       retries: 60
@@ -88,8 +104,12 @@ services:
     image: temporalio/admin-tools:1.32.0
     depends_on:
       temporal: {condition: service_healthy}
+    user: *user
     environment:
       TEMPORAL_ADDRESS: temporal:7233
+      TEMPORAL_TLS_SERVER_CA_CERT_PATH: /setup/credentials/ca.crt
+      TEMPORAL_TLS_CLIENT_CERT_PATH: /setup/credentials/client.crt
+      TEMPORAL_TLS_CLIENT_KEY_PATH: /setup/credentials/client.key
       TEMPORAL_NAMESPACE: ${TEMPORAL_NAMESPACE:-default}
       RETENTION: ${TEMPORAL_RETENTION:-30d}
     networks: [temporal]
@@ -102,13 +122,25 @@ services:
     restart: unless-stopped
     depends_on:
       temporal: {condition: service_healthy}
+    user: *user
     environment:
+      WEB_UI_PASSWORD: ${WEB_UI_PASSWORD:?run deploy/compose/create-env.sh}
+      TEMPORAL_UI_PORT: "18080"
+      TEMPORAL_CORS_ORIGINS: http://127.0.0.1:8080  # by default localhost, where another user could listen on IPv6
       TEMPORAL_ADDRESS: temporal:7233
+      TEMPORAL_TLS_CA: /setup/credentials/ca.crt
+      TEMPORAL_TLS_CERT: /setup/credentials/client.crt
+      TEMPORAL_TLS_KEY: /setup/credentials/client.key
+      TEMPORAL_TLS_SERVER_NAME: temporal
+      TEMPORAL_TLS_ENABLE_HOST_VERIFICATION: "true"
       TEMPORAL_DEFAULT_NAMESPACE: ${TEMPORAL_NAMESPACE:-default}
       TEMPORAL_DISABLE_NEWS_FETCH: "true"  # by default, the browser asks an outside host for news
     networks: [temporal]
     ports:
       - "127.0.0.1:8080:8080"
+    volumes:
+      - setup:/setup:ro
+    entrypoint: ["/bin/sh", "/setup/start-web-ui.sh"]
 
   # Two jobs create the audit's database, roles and tables (docs/team/audit.md). The worker does not wait for them: a
   # replacement continues without the audit, and its events are delivered later.
@@ -134,6 +166,7 @@ services:
     <<: *image
     depends_on:
       audit-database: {condition: service_completed_successfully}
+    user: *user
     environment:
       REPLACE_ETCD_AUDIT: postgresql://replace_etcd_owner@postgresql/replace_etcd_audit
       PGPASSWORD: ${AUDIT_OWNER_PASSWORD:?run deploy/compose/create-env.sh}
@@ -145,7 +178,7 @@ services:
     <<: *image
     depends_on:
       setup: {condition: service_completed_successfully}
-    user: ${WORKER_USER:-10001:10001}
+    user: *user
     cap_drop: [ALL]
     network_mode: none
     volumes:
@@ -181,8 +214,7 @@ services:
     depends_on:
       files: {condition: service_completed_successfully}
       temporal-namespace: {condition: service_completed_successfully}
-    # A kubeconfig is usually readable by its owner only, so create-env.sh makes WORKER_USER that owner.
-    user: ${WORKER_USER:-10001:10001}
+    user: *user
     # The later file wins. A value under `environment` would override both files, so there is none.
     env_file:
       - path: deploy/compose/worker-defaults.env
@@ -192,6 +224,7 @@ services:
     volumes:
       - *kubeconfig
       - *encryption-keys
+      - setup:/setup:ro
       - snapshots:/snapshots  # one snapshot before each removal; they are never deleted automatically
     read_only: true
     tmpfs: [/tmp]  # the Kubernetes client writes the certificates of a kubeconfig to files
@@ -207,7 +240,7 @@ services:
     restart: unless-stopped
     depends_on:
       temporal-namespace: {condition: service_completed_successfully}
-    user: ${API_USER:-10001:10001}  # a file of tokens is readable by its owner only
+    user: *api-user  # a file of tokens is readable by its owner only
     command: ["python", "-m", "replace_etcd.cli", "api"]
     env_file:
       - path: deploy/compose/api-defaults.env
@@ -224,6 +257,7 @@ services:
         target: /tokens
         read_only: true
       - *encryption-keys
+      - setup:/setup:ro
     read_only: true
     cap_drop: [ALL]
     security_opt: ["no-new-privileges:true"]

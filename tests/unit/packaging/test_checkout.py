@@ -52,18 +52,24 @@ def test_every_user_can_read_what_the_services_take_from_a_private_checkout(tmp_
     originals, volume = tmp_path / "originals", tmp_path / "setup"
     shutil.copytree(ROOT / "deploy/compose", originals)
     subprocess.run(["chmod", "-R", "go=", originals], check=True)
-    volume.mkdir()
-    *shell, script = SERVICES["setup"]["entrypoint"]
+    for folder in (volume, tmp_path / "credentials"):
+        folder.mkdir()
+    for name in ("caddy", "credentials/client.crt", "credentials/client.key"):
+        (tmp_path / name).write_text("any")
+        (tmp_path / name).chmod(0o700)
+    shell, *paths = SERVICES["setup"]["entrypoint"]
+    users = dict.fromkeys(environment_of("setup"), f"{os.getuid()}:{os.getgid()}")
+    environment = users | {"PATH": f"{tmp_path}:{os.environ['PATH']}"}
     for _each_start in range(2):
-        subprocess.run([*shell, script.replace(" /", " ./")], cwd=tmp_path, umask=0o077, check=True)
+        command = [shell, *(f".{path}" for path in paths)]
+        subprocess.run(command, cwd=tmp_path, env=environment, umask=0o077, check=True)
 
-    readers = {name: service for name, service in SERVICES.items() if SETUP in service.get("volumes", [])}
-    assert readers.keys() == {"audit-database", "files", "temporal", "temporal-namespace", "temporal-schema"}
-    for name, service in readers.items():
+    for name, service in SERVICES.items():
         words = [*service.get("entrypoint", []), *environment_of(name).values()]
-        (file,) = (volume / os.path.basename(word) for word in words if word.startswith("/setup/"))
-        assert file.stat().st_mode & 0o777 == 0o644
-        assert "setup" in waits_for(name)
+        files = [volume / word.removeprefix("/setup/") for word in words if word.startswith("/setup/")]
+        assert bool(files) == (SETUP in service.get("volumes", [])), name
+        assert not files or "setup" in waits_for(name)
+        assert all(file.stat().st_mode & 0o777 == 0o644 for file in files if file.parent == volume)
 
 
 def test_the_files_are_checked_with_the_workers_rights():

@@ -13,19 +13,14 @@ import yaml
 
 from lab.temporal_server import DYNAMIC_CONFIG
 from replace_etcd import __version__
+from replace_etcd.programs.lock import LOCK_FILE
 from replace_etcd.temporal import search_attributes
-from tests.support.repository.compose import COMPOSE, SERVICES, environment_of
+from tests.support.repository.compose import COMPOSE, SERVICES, environment_of, expanded
 
 ROOT = Path(__file__).parents[3]
 DOCKERFILE = (ROOT / "Dockerfile").read_text()
 EACH = pytest.mark.parametrize("name", SERVICES)
 PINNED = re.compile(r"[a-z0-9./_-]+:v?\d+(\.\d+)+([-.][a-z][a-z0-9.-]*)?(@sha256:[0-9a-f]{64})?")
-
-
-def expanded(text: str, variables: dict[str, str]) -> str:
-    """Compose expands variables like a shell."""
-    command = ["sh", "-c", f'printf %s "{text}"']
-    return subprocess.run(command, env=variables, capture_output=True, text=True, check=True).stdout
 
 
 def test_the_file_conforms_to_the_compose_specification() -> None:
@@ -36,6 +31,30 @@ def test_the_file_conforms_to_the_compose_specification() -> None:
 def test_temporal_has_the_same_configuration_as_in_the_tests() -> None:
     settings = yaml.safe_load((ROOT / "deploy/compose/dynamic-config.yaml").read_text())
     assert settings == {name: [{"value": value}] for name, value in DYNAMIC_CONFIG.items()}
+
+
+def test_caddy_has_the_same_release_as_in_the_tests() -> None:
+    locked = json.loads(LOCK_FILE.read_text())["linux-64"]["caddy"]["version"]
+    assert SERVICES["setup"]["image"] == f"caddy:{locked}"
+
+
+@pytest.mark.parametrize(
+    ("given", "required"),
+    [({}, "true"), ({"REQUIRE_APPROVAL": ""}, "true"), ({"REQUIRE_APPROVAL": "false"}, "false")],
+)
+def test_approval_is_required_unless_it_is_turned_off(given: dict[str, str], required: str) -> None:
+    assert expanded(environment_of("worker")["REPLACE_ETCD_REQUIRE_APPROVAL"], given) == required
+
+
+@pytest.mark.parametrize("name", [name for name in SERVICES if "temporalio/" in SERVICES[name]["image"]])
+def test_temporal_does_not_run_as_a_user_whom_the_host_may_have_too(name: str) -> None:
+    """The images' user is 1000. The host's user 1000 could read that process's secrets in /proc."""
+    assert expanded(SERVICES[name].get("user", "1000"), {"WORKER_USER": "1234:1234"}) == "1234:1234"
+
+
+def test_no_other_page_may_read_the_web_ui() -> None:
+    (port,) = SERVICES["temporal-ui"]["ports"]
+    assert environment_of("temporal-ui")["TEMPORAL_CORS_ORIGINS"] == f"http://{port.rpartition(':')[0]}"
 
 
 def test_the_web_ui_fetches_no_news() -> None:
@@ -104,7 +123,8 @@ def test_networks_and_volumes_are_declared(name: str) -> None:
     assert set(service.get("networks", [])) <= set(COMPOSE["networks"])
     for volume in service.get("volumes", []):
         source = volume.partition(":")[0] if isinstance(volume, str) else volume["source"]
-        assert source.startswith("${") or source in COMPOSE["volumes"] or (ROOT / source).exists()
+        is_made_by_the_user = source.startswith("${") or source == "./credentials"
+        assert is_made_by_the_user or source in COMPOSE["volumes"] or (ROOT / source).exists()
 
 
 def test_only_the_two_one_shots_and_the_server_reach_the_database() -> None:

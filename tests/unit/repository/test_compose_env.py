@@ -58,14 +58,64 @@ def test_create_env_fills_in_the_kubeconfig_the_user_and_new_passwords(create: P
     assert values["WORKER_USER"] == values["API_USER"] == f"{os.getuid()}:{os.getgid()}"
     assert (tmp_path / "tokens").is_dir()
     passwords = [value for name, value in values.items() if name.endswith("_PASSWORD")]
-    assert len(set(passwords)) == 4
+    assert len(set(passwords)) == 5
     assert all(re.fullmatch("[0-9a-f]{32}", password) for password in passwords)
     assert written.stat().st_mode & 0o077 == 0
 
-    before = written.read_text()
+    credentials = [tmp_path / "credentials", *(tmp_path / "credentials").iterdir()]
+    assert {file.stat().st_mode & 0o777 for file in credentials} == {0o700, 0o600}
+    before = {file: file.read_text() for file in (written, *credentials[1:])}
+    assert {file.name for file in before if file.suffix == ".key"} == {"client.key", "server.key"}
+
     again = run(create, kubeconfig)
-    assert (again.returncode, written.read_text()) == (1, before)
-    assert "the databases have its passwords" in again.stderr
+    assert (again.returncode, {file: file.read_text() for file in before}) == (0, before)
+    assert "export TEMPORAL_TLS_CLIENT_KEY_PATH=" in again.stdout
+    assert not [password for password in passwords if password in again.stdout]
+
+
+@pytest.mark.parametrize(
+    ("earlier", "arguments", "namespace"),
+    [
+        ("WORKER_KUBECONFIG='/admin'\nTEMPORAL_DATABASE_PASSWORD=kept\n", ["/admin"], "default"),
+        ("KUBECONFIG=/admin\r\nTEMPORAL_NAMESPACE=etcd # ours", ["/admin"], "etcd"),
+        ('WEB_UI_PASSWORD=\n#TEMPORAL_NAMESPACE=old\nexport TEMPORAL_NAMESPACE="etcd"\n', [], "etcd"),
+    ],
+)
+def test_an_earlier_env_keeps_its_lines_and_gets_the_credentials(
+    create: Path, tmp_path: Path, earlier: str, arguments: list[str], namespace: str
+) -> None:
+    (tmp_path / ".env").write_text(earlier)
+    done = run(create, *arguments)
+    assert (done.returncode, done.stderr) == (0, "")
+    upgraded = (tmp_path / ".env").read_bytes().decode()
+    assert re.fullmatch(re.escape(earlier) + "\nWEB_UI_PASSWORD=[0-9a-f]{32}\n", upgraded)
+    assert (tmp_path / ".env").stat().st_mode & 0o077 == 0
+    assert (tmp_path / "credentials/client.key").exists()
+    assert f" TEMPORAL_NAMESPACE='{namespace}'\n" in done.stdout
+
+
+def test_another_kubeconfig_than_that_of_the_env_is_refused(create: Path, tmp_path: Path) -> None:
+    (tmp_path / ".env").write_text("WORKER_KUBECONFIG='/admin'\n")
+    done = run(create, "/another")
+    assert (done.returncode, (tmp_path / ".env").read_text()) == (1, "WORKER_KUBECONFIG='/admin'\n")
+    assert "does not name the kubeconfig /another" in done.stderr
+
+
+def test_a_folder_with_other_credentials_is_not_overwritten(create: Path, tmp_path: Path) -> None:
+    (tmp_path / ".env").touch()
+    (tmp_path / "credentials").mkdir()
+    (tmp_path / "credentials/client.key").write_text("kept")
+    done = run(create)
+    assert (done.returncode, (tmp_path / "credentials/client.key").read_text()) == (1, "kept")
+    assert "lacks a certificate or a key" in done.stderr
+
+
+def test_a_failure_of_openssl_is_shown_and_leaves_no_key(create: Path, tmp_path: Path) -> None:
+    (tmp_path / ".env").touch()
+    write_program(tmp_path / "openssl", "touch ca.key; echo 'unknown option' >&2; exit 1")
+    done = run(create)
+    assert (done.returncode, done.stderr) == (1, "Cannot create Temporal's certificates:\nunknown option\n")
+    assert list(tmp_path.glob("credentials*")) == []
 
 
 @pytest.mark.parametrize(
@@ -86,7 +136,7 @@ def test_an_unusable_kubeconfig_is_reported_in_one_sentence(
 
 
 DOCKER, PODMAN = "{{.SecurityOptions}}", "{{.Host.Security.Rootless}}"
-TOOLS = ("awk", "basename", "dirname", "grep", "mkdir", "mv", "od", "sed", "sh", "tr")
+TOOLS = "awk basename cat dirname grep mkdir mktemp mv od openssl rm sed sh tr"
 
 
 @pytest.mark.parametrize(
@@ -104,7 +154,7 @@ TOOLS = ("awk", "basename", "dirname", "grep", "mkdir", "mv", "od", "sed", "sh",
 def test_a_rootless_engine_gets_user_0(create, tmp_path, monkeypatch, client, template, answer, user) -> None:
     programs = tmp_path / "bin"
     programs.mkdir()
-    for tool in TOOLS:
+    for tool in TOOLS.split():
         (programs / tool).symlink_to(shutil.which(tool))
     write_program(programs / "id", "echo 1234")
     write_program(programs / client, f"[ \"$*\" = 'info --format {template}' ] && echo '{answer}'")
