@@ -50,7 +50,8 @@ class SurveyActivities(Activities):
         return SurveyResult(
             etcds=listed,
             seen=len(etcds),
-            healthy=sum(etcd.examined and not etcd.has_failure for etcd in etcds),
+            healthy=sum(etcd.examined and not (etcd.has_failure or etcd.data_not_compared) for etcd in etcds),
+            not_compared=sum(etcd.is_only_serving for etcd in etcds),
             not_examined=sum(etcd.is_only_ready for etcd in etcds),
             not_seen=not_seen,
             cluster=cluster,

@@ -56,6 +56,7 @@ class SurveyEtcd:
             etcds=found.etcds,
             seen=found.seen,
             healthy=found.healthy,
+            not_compared=found.not_compared,
             not_examined=found.not_examined,
             not_seen=found.not_seen,
             made_at=found.finished_at,

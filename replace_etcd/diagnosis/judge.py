@@ -38,9 +38,9 @@ from replace_etcd.diagnosis.evidence.doubts import doubts_about, suspicions_abou
 from replace_etcd.diagnosis.evidence.health import (
     about_data,
     about_others,
+    is_data_in_doubt,
     unlisted_pods,
     why_unasked,
-    why_uncompared,
 )
 from replace_etcd.diagnosis.evidence.lost_quorum import may_need_recovery, may_regain_quorum
 from replace_etcd.diagnosis.evidence.member_state import states_in, unasked, unknown_among
@@ -256,7 +256,7 @@ def _diagnose_without_failure(observed: Observation, doubts: list[Doubt], slow: 
     count = len(observed.members)
     if may_reject_its_clients(observed):
         summary = f"{LOGIN_IS_UNTRIED} {data}"
-    elif why_uncompared(observed):
+    elif is_data_in_doubt(observed):
         summary = f"No member is known to have failed, but it is not known whether the members agree. {data}"
     else:
         subject = "The only member is" if count == 1 else f"All {number_in_words(count)} members are"

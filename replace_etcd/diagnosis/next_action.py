@@ -22,6 +22,7 @@ from replace_etcd.diagnosis.advice.outside_template import (
     remedy_to_ask,
     remedy_to_create,
 )
+from replace_etcd.diagnosis.advice.uncompared import remedy_to_compare_in_full
 from replace_etcd.diagnosis.advice.unknown_members import remedy_for_unknown
 from replace_etcd.diagnosis.causes.table import incident_of
 from replace_etcd.diagnosis.changes.memory import (
@@ -32,7 +33,7 @@ from replace_etcd.diagnosis.changes.memory import (
 )
 from replace_etcd.diagnosis.changes.template_proof import has_unproved_template
 from replace_etcd.diagnosis.evidence.doubts import has_slow_disk, unexplained_slowness
-from replace_etcd.diagnosis.evidence.health import why_unasked
+from replace_etcd.diagnosis.evidence.health import is_only_sampled, why_unasked
 from replace_etcd.diagnosis.evidence.lost_quorum import may_regain_quorum
 from replace_etcd.diagnosis.evidence.member_state import states_in, unknown_among
 from replace_etcd.diagnosis.evidence.password import untried_password
@@ -303,6 +304,8 @@ def _without_failure(observed: Observation, diagnosis: EtcdDiagnosis, which: Map
     said = why_unasked(observed)
     is_confirmed = not said and all(status.is_healthy_voter for status in observed.statuses.values())
     if diagnosis.cure is Cure.NONE_NEEDED and is_confirmed:
+        if is_only_sampled(observed):
+            return ActionKind.NOTHING, remedy_to_compare_in_full(observed.namespace)
         return ActionKind.NOTHING, advise(NOTHING_TO_REPLACE)
     unknown = {pod: state for pod, state in unknown_among(states_in(observed)).items() if state.said}
     remedy = remedy_to_ask(said) if said and not unknown else remedy_for_unknown(unknown)
@@ -410,7 +413,10 @@ def _replacement(
         by_plan = advise("read the details in the plan", ours("plan", **which)).because(why)
         needs_root = _is_denied(observed) and not obstacle
         return ActionKind.REPAIR, _as_root(observed, NO_MEMBER_LIST, which) if needs_root else by_plan
-    return ActionKind.REPLACE, advise(f"replace {pod}", ours("start", **which))
+    # The preflight's sample may miss a wrong value. It compares every key only if the request names the replica.
+    difference = observed.majority.sample.difference if observed.majority.sample else None
+    named = pod if difference and not difference.reached and pod in difference.readings else None
+    return ActionKind.REPLACE, advise(f"replace {pod}", ours("start", **which, replica=named))
 
 
 def _is_named_by_initial_cluster(observed: Observation, pod: str, listed: list[Member]) -> bool:

@@ -19,7 +19,7 @@ class State(StrEnum):
 
     UNHEALTHY = "unhealthy"
     UNKNOWN = "unknown"
-    """The members could not be asked, even if their pods are Ready."""
+    """The members could not be asked, even if their pods are Ready; or not all their data was compared."""
     HEALTHY = "healthy"
     STOPPED = "stopped"
     """The StatefulSet is scaled to 0."""
@@ -55,6 +55,8 @@ class DiagnosedEtcd(Message):
     diagnosis: EtcdDiagnosis | None = None
     next: Remedy | None = None
     """None if nothing has to be done. A healthy etcd may still need the last step of a remedy."""
+    is_only_counted: Internal[bool] = Field(default=False, alias="typed_is_only_counted")
+    """Whether this is one of many etcd clusters, and a quick look at it has found nothing to report."""
     cautions: IfSet[list[str]] = []
     """Why etcd would not come back after a restart of all its pods."""
     brief_cautions: Internal[list[str]] = Field(default=[], alias="typed_brief_cautions")

@@ -19,6 +19,7 @@ from replace_etcd.models.target import IfSet
 WORKFLOW_TYPE = "SurveyEtcd"
 ID_PREFIX = "survey-etcd."
 ONLY_READY = "Ready, not examined"
+NOT_COMPARED = "Serving, data not compared"
 
 
 class Health(StrEnum):
@@ -94,6 +95,9 @@ class SurveyedEtcd(Message):
         default=False,
         description="whether a member has reported its status; absent if only the pods are known",
     )
+    data_not_compared: IfSet[bool] = Field(
+        default=False, description="whether it was examined, but not all of the members' data was compared"
+    )
 
     @property
     def has_failure(self) -> bool:
@@ -106,10 +110,17 @@ class SurveyedEtcd(Message):
         return bool(self.members) and not (self.examined or self.has_failure)
 
     @property
+    def is_only_serving(self) -> bool:
+        """Whether no failure was found, but a member may still have other data than its peers."""
+        return self.data_not_compared and not self.has_failure
+
+    @property
     def instead_of_count(self) -> str:
         """The state in words where "3 of 3 healthy" would mislead; otherwise empty."""
         if self.is_only_ready:
             return ONLY_READY
+        if self.is_only_serving:
+            return NOT_COMPARED
         return "not healthy" if self.has_failure and not self.not_healthy else ""
 
     @property
@@ -146,6 +157,7 @@ class SurveyResult(StepResult):
     seen: int = 0
     """The number of etcd clusters before the filters `node` and `failed`."""
     healthy: IfSet[int] = 0
+    not_compared: IfSet[int] = 0
     not_examined: IfSet[int] = 0
     not_seen: list[str] = []
     """A message, with a remedy, for everything that the worker may not read or did not list."""
@@ -158,7 +170,10 @@ class Survey(Shown):
     etcds: list[SurveyedEtcd] = []
     seen: int = Field(default=0, description="how many there are without the filters `node` and `failed`")
     healthy: IfSet[int] = Field(
-        default=0, description="how many of `seen` were examined, and have no failure"
+        default=0, description="how many of `seen` have no failure, and have equal data"
+    )
+    not_compared: IfSet[int] = Field(
+        default=0, description="how many of `seen` have no failure, but not all of their data was compared"
     )
     not_examined: IfSet[int] = Field(default=0, description="how many of `seen` only have Ready pods")
     not_seen: list[str] = Field(

@@ -11,12 +11,12 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any
 
-from replace_etcd.etcd.client import EtcdClient
+from replace_etcd.etcd.client import EtcdClient, Place
 from replace_etcd.etcd.client_pod import TrialClient
 from replace_etcd.etcd.command_results import CommandOutcome, answer_of, denial_in
 from replace_etcd.etcd.etcdctl import ALARM_LIST, MEMBER_LIST, MemberStatus
 from replace_etcd.etcd.health import read_statuses
-from replace_etcd.etcd.keyspace import compare_data
+from replace_etcd.etcd.keyspace import compare_data, compare_in_full
 from replace_etcd.kubernetes.cluster import POD, STATEFUL_SET, AdminCluster
 from replace_etcd.kubernetes.edits.stateful_set import pods_of
 from replace_etcd.kubernetes.objects import Pod, StatefulSet
@@ -270,6 +270,14 @@ async def with_majority_of_others(tools: Toolbox, observed: Observation, pod: st
     return replace(observed, majority=await _ask_majority(etcd, observed, but=pod))
 
 
+async def with_every_key_compared(tools: Toolbox, observed: Observation, seconds: float) -> Observation:
+    """Replace the observation's sample with a comparison of all the data, as far as that gets in `seconds`."""
+    etcd = EtcdClient(tools, learner_pods=observed.learner_pods)
+    voters = {pod: status for pod, status in observed.following.items() if not status.learner}
+    compared = await _compare(etcd, observed, voters, partial(compare_in_full, seconds=seconds))
+    return replace(observed, majority=_with_data(observed.majority, compared))
+
+
 async def _ask_majority_within(etcd: EtcdClient, observed: Observation, limits: WaitLimits) -> MajorityView:
     try:
         async with time_limit(limits.comparison):
@@ -302,23 +310,33 @@ async def _ask_majority(
     alarms = await answer_of(partial(etcd.alarms_by, place, voters[0]))
     compared = CommandOutcome[DataComparison]()
     if with_data:
-        compared = await _compare(etcd, observed, {pod: observed.following[pod] for pod in voters})
+        compared = await _compare(
+            etcd, observed, {pod: observed.following[pod] for pod in voters}, compare_data
+        )
     _raise_if_not_sent([alarms, compared])
     is_agreed = all(each.value == lists[0].value for each in lists)
+    view = MajorityView(lists[0].value, alarms.value, why_no_members=failed.error, is_agreed=is_agreed)
+    return _with_data(view, compared)
+
+
+def _with_data(view: MajorityView, compared: CommandOutcome[DataComparison]) -> MajorityView:
     hashes = compared.value.hashes if compared.value else None
     sample = None if hashes else compared.value
-    return MajorityView(lists[0].value, alarms.value, hashes, compared.words, failed.error, is_agreed, sample)
+    return replace(view, hashes=hashes, why_no_hashes=compared.words, sample=sample)
 
 
 async def _compare(
-    etcd: EtcdClient, observed: Observation, statuses: dict[str, MemberStatus]
+    etcd: EtcdClient,
+    observed: Observation,
+    statuses: dict[str, MemberStatus],
+    compare: Callable[[EtcdClient, Place, dict[str, MemberStatus]], Awaitable[DataComparison]],
 ) -> CommandOutcome[DataComparison]:
     """Compare the members' data. Only root may read a hash, so after a denial the pod's other identities are tried."""
     place = ReachedBy.of(observed)
-    compared = await answer_of(partial(compare_data, etcd, place, statuses))
+    compared = await answer_of(partial(compare, etcd, place, statuses))
     is_denied = denial_in(compared.value.why_incomplete) if compared.value else compared.is_denied
     for access in other_identities(observed, etcd.tools.settings) if is_denied else []:
-        as_other = await answer_of(partial(compare_data, etcd, replace(place, etcdctl=access), statuses))
+        as_other = await answer_of(partial(compare, etcd, replace(place, etcdctl=access), statuses))
         _raise_if_not_sent([as_other])
         # Any other error may be that of the identity: an image without a shell, or a certificate for peers.
         if as_other.value or (isinstance(as_other.error, NotYet) and not compared.value):

@@ -5,8 +5,10 @@ procedure that could turn into a restore makes these checks, and refuses with th
 advises.
 """
 
+from replace_etcd.diagnosis.advice.uncompared import remedy_to_compare_in_full
 from replace_etcd.diagnosis.advice.unknown_members import objection_to_stop
 from replace_etcd.diagnosis.causes.table import incident_of
+from replace_etcd.diagnosis.evidence.health import is_only_sampled
 from replace_etcd.diagnosis.evidence.member_state import not_to_stop, states_in
 from replace_etcd.diagnosis.repair.decision import why_not_repaired
 from replace_etcd.diagnosis.repair.membership import remedy_to_scale_back
@@ -89,7 +91,10 @@ def _check_before_restore(
     if diagnosis.cure is Cure.NONE_NEEDED and not names_other_data:
         evidence = f"etcd still has a quorum. {diagnosis.summary}"
         obstacle = why_not_repaired(incident_of(observed))
-        return [Check.refuse("repair" if obstacle else NEEDED, evidence, obstacle or NOTHING_TO_RECOVER)]
+        otherwise = (
+            remedy_to_compare_in_full(observed.namespace) if is_only_sampled(observed) else NOTHING_TO_RECOVER
+        )
+        return [Check.refuse("repair" if obstacle else NEEDED, evidence, obstacle or otherwise)]
     is_only_full = (
         diagnosis.cluster_cause is ClusterCause.DATABASE_FULL
         and observed.has_majority

@@ -8,10 +8,12 @@ from collections.abc import Container
 from dataclasses import dataclass
 from functools import partial
 
+from replace_etcd.diagnosis.evidence.health import is_only_sampled
 from replace_etcd.etcd.client import EtcdClient
 from replace_etcd.kubernetes.cluster import NODE, POD
 from replace_etcd.kubernetes.nearby import selector_text
 from replace_etcd.kubernetes.pods.member_pods import read_member_pods, read_nodes_of_members
+from replace_etcd.observation.observe import with_every_key_compared
 from replace_etcd.observation.value import STATUS
 from replace_etcd.runtime.gather import gather
 from replace_etcd.steps.toolbox import Toolbox
@@ -38,6 +40,15 @@ class AllEtcds:
     """The permissions without which the evidence is less complete."""
 
 
+@dataclass(frozen=True)
+class FullComparison:
+    """How long every key of a large database is compared. All etcd clusters are compared at the same time."""
+
+    seconds: int = 300
+    beside_problems: bool = False
+    """Whether the report of a problem in one etcd waits for the comparisons in the other etcd clusters."""
+
+
 def is_thorough(namespace: str | None, count: int, *, trusts_ready: bool) -> bool:
     """Whether each of `count` clusters is examined in full."""
     return namespace is not None or (not trusts_ready and count <= FEW_ETCDS)
@@ -51,11 +62,13 @@ async def examine_all(
     trusts_ready: bool = True,
     failed: Container[str] = (),
     suspects: Container[str] = (),
+    comparison: FullComparison | None = None,
 ) -> AllEtcds:
     """Diagnose the clusters of a namespace, or of all. Without `trusts_ready`, Ready pods do not prove health.
 
     `failed` has the resources whose read has failed in a `forgiving` client. They are not reported as forbidden.
     In the namespaces of `suspects`, the members are asked even if all pods are Ready.
+    Without `comparison`, no more than a sample is read of a large database.
     """
     found, not_seen = await find_etcds(tools, namespace, describe)
     members = [(etcd, stateful_set, pod) for etcd, stateful_set in found for pod in stateful_set.pod_names]
@@ -82,6 +95,20 @@ async def examine_all(
     examine = partial(survey.examine, thoroughly=thoroughly, trusts_ready=trusts_ready)
     in_namespace = Counter(etcd.namespace for etcd, _ in found)
     etcds = await gather(*(examine(*each, is_alone=in_namespace[each[0].namespace] == 1) for each in found))
+
+    async def compared_in_full(first: ExaminedEtcd, seconds: int) -> ExaminedEtcd:
+        if first.has_problem or first.evidence is None or not is_only_sampled(first.evidence):
+            return first
+        evidence = await with_every_key_compared(tools, first.evidence, seconds)
+        is_alone = in_namespace[first.etcd.namespace] == 1
+        return await examine(first.etcd, evidence.stateful_set, is_alone=is_alone, evidence=evidence)
+
+    if (
+        comparison
+        and thoroughly
+        and (comparison.beside_problems or not any(each.has_problem for each in etcds))
+    ):
+        etcds = await gather(*(compared_in_full(each, comparison.seconds) for each in etcds))
     if survey.without_logs:
         not_read.append(f"no log may be read in {some_of(survey.without_logs)}: {GRANT_LOGS}")
     unread: dict[str, set[str]] = defaultdict(set)

@@ -4,15 +4,16 @@ from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
+from functools import partial
 from typing import cast
 
 from replace_etcd.diagnosis.advice.cautions import Cautions, cautions_about
 from replace_etcd.diagnosis.advice.combined import remedy_for_healthy_etcd
 from replace_etcd.diagnosis.advice.outside_template import FIX_ACCESS
-from replace_etcd.diagnosis.advice.uncompared import remedy_to_compare
+from replace_etcd.diagnosis.advice.uncompared import remedy_to_compare, remedy_to_compare_in_full
 from replace_etcd.diagnosis.advice.whose_data import remedy_to_bring_back
 from replace_etcd.diagnosis.causes.table import incident_of
-from replace_etcd.diagnosis.evidence.health import why_uncompared
+from replace_etcd.diagnosis.evidence.health import is_data_compared, is_data_in_doubt, why_uncompared
 from replace_etcd.diagnosis.evidence.password import may_reject_its_clients, remedy_to_try_password
 from replace_etcd.diagnosis.evidence.quoting import quoted
 from replace_etcd.etcd.etcdctl import NOBODY, MemberStatus
@@ -40,7 +41,7 @@ from replace_etcd.runtime.passwords import without_passwords
 from replace_etcd.runtime.token_bucket import TokenBucket
 from replace_etcd.settings import Settings
 from replace_etcd.steps.toolbox import TemporalIdentity, Toolbox
-from replace_etcd.survey.all_etcds import examine_all, is_thorough
+from replace_etcd.survey.all_etcds import FEW_ETCDS, FullComparison, examine_all, is_thorough
 from replace_etcd.survey.conclusions import urgency_key
 from replace_etcd.survey.forgiving import forgiving
 from replace_etcd.survey.hosted_etcds import Describe, some_of
@@ -55,6 +56,13 @@ from replace_etcd.survey.unfinished import (
 from replace_etcd.temporal.runs import ReplacementRuns
 
 NAME_THE_NAMESPACE = "there are too many etcd clusters to look at each volume: name the namespace"
+QUICK_LOOK = (
+    "All pods are Ready, and a member reports a leader and no alarm. "
+    f"The data was not compared, because there are more than {FEW_ETCDS} etcd clusters."
+)
+USUAL_COMPARISON = FullComparison()
+LONGER = 10
+"""The factor by which the advised time limit exceeds the limit that has expired."""
 
 
 class NoKubeconfig(Exception):
@@ -81,11 +89,13 @@ async def survey_directly(
     namespace: str | None,
     describe: Describe,
     overrides: Overrides | None = None,
+    *,
+    comparison: FullComparison = USUAL_COMPARISON,
 ) -> DirectSurvey:
     """Diagnose the etcd clusters of a namespace, or of all. An error of the API server ends up in `not_seen`."""
     async with _tools_of_person(kubeconfig, settings, overrides) as tools:
         try:
-            return await _survey(tools, namespace, describe)
+            return await _survey(tools, namespace, describe, comparison)
         except ReplacementError as error:
             not_seen = [without_passwords(f"the cluster could not be read: {error}")]
             return DirectSurvey(Diagnosed(etcds=[], not_seen=not_seen, made_at=datetime.now(UTC)), [])
@@ -115,10 +125,14 @@ async def _tools_of_person(
         await cluster.close()
 
 
-async def _survey(tools: Toolbox, namespace: str | None, describe: Describe) -> DirectSurvey:
+async def _survey(
+    tools: Toolbox, namespace: str | None, describe: Describe, comparison: FullComparison = USUAL_COMPARISON
+) -> DirectSurvey:
     failed: dict[str, str] = {}
     tools = replace(tools, cluster=forgiving(tools.cluster, failed))
-    found = await examine_all(tools, namespace, describe, trusts_ready=False, failed=failed)
+    found = await examine_all(
+        tools, namespace, describe, trusts_ready=False, failed=failed, comparison=comparison
+    )
     not_seen = found.not_seen or ([] if found.etcds else [await _why_none(tools, namespace)])
     etcds = sorted(
         found.etcds, key=lambda each: (list(State).index(_state(each)), urgency_key(each.surveyed))
@@ -126,15 +140,17 @@ async def _survey(tools: Toolbox, namespace: str | None, describe: Describe) -> 
     in_detail = is_thorough(namespace, len(etcds), trusts_ready=False)
     kept = await gather(*(_kept_data(tools, each, in_detail=in_detail) for each in etcds))
     cautions = await gather(*(_cautions(tools, each.evidence if in_detail else None) for each in etcds))
-    healthy = {each.etcd.namespace for each in etcds if _state(each) is State.HEALTHY}
-    found_records = await records_in(tools, healthy, are_few=in_detail)
+    serving = {
+        each.etcd.namespace for each in etcds if _state(each) is State.HEALTHY or _only_lacks_comparison(each)
+    }
+    found_records = await records_in(tools, serving, are_few=in_detail)
     records = [found_records.get(each.etcd.namespace, []) for each in etcds]
     stopped = await _stopped_without_etcd(tools, namespace) if namespace and not etcds else None
     not_seen += [
         f"the diagnosis is incomplete, because {what} could not be read: {why}"
         for what, why in failed.items()
     ]
-    diagnosed = [*map(_diagnosed, etcds, kept, cautions, records)]
+    diagnosed = [*map(partial(_diagnosed, comparison=comparison), etcds, kept, cautions, records)]
     if failed.keys() & {POD.plural, CONFIG_MAP.plural}:
         diagnosed = [*map(_without_unchecked_advice, diagnosed)]
     result = Diagnosed(
@@ -192,16 +208,55 @@ def _state(found: ExaminedEtcd) -> State:
         return State.UNKNOWN
     if not found.diagnosis.is_healthy or found.diagnosis.slow:
         return State.UNHEALTHY
+    return State.HEALTHY if _serves(found) and is_data_compared(found.evidence) else State.UNKNOWN
+
+
+def _serves(found: ExaminedEtcd) -> bool:
+    """Whether every member that was asked has answered as a healthy voter, and no problem is known."""
+    if (
+        found.evidence is None
+        or found.has_problem
+        or found.refusals
+        or may_reject_its_clients(found.evidence)
+    ):
+        return False
     statuses = found.evidence.statuses.values()
-    is_proved = statuses and all(each.is_healthy_voter for each in statuses) and not found.refusals
-    is_in_doubt = may_reject_its_clients(found.evidence) or why_uncompared(found.evidence)
-    return State.HEALTHY if is_proved and not is_in_doubt else State.UNKNOWN
+    return bool(statuses) and all(each.is_healthy_voter for each in statuses)
+
+
+def _only_lacks_comparison(found: ExaminedEtcd) -> bool:
+    """Whether etcd serves, and the comparison of all its data was left out or has run out of time."""
+    observed = found.evidence
+    if observed is None or not _serves(found) or is_data_compared(observed):
+        return False
+    return _is_out_of_time(observed) or not why_uncompared(observed)
+
+
+def _is_out_of_time(observed: Observation) -> bool:
+    return observed.majority.sample is not None and observed.majority.sample.is_out_of_time
+
+
+def _is_quick_look(found: ExaminedEtcd) -> bool:
+    return _only_lacks_comparison(found) and not (found.evidence and is_data_in_doubt(found.evidence))
 
 
 def _diagnosed(
-    found: ExaminedEtcd, kept: dict[str, Kept], cautions: Cautions, records: Sequence[Record] = ()
+    found: ExaminedEtcd,
+    kept: dict[str, Kept],
+    cautions: Cautions,
+    records: Sequence[Record] = (),
+    *,
+    comparison: FullComparison = USUAL_COMPARISON,
 ) -> DiagnosedEtcd:
     surveyed, state = found.surveyed, _state(found)
+    last_step = (
+        _last_step(found, records) if state is State.HEALTHY or _only_lacks_comparison(found) else None
+    )
+    step: Remedy | None
+    if _only_lacks_comparison(found):
+        step = last_step or _remedy_to_complete(found, comparison)
+    else:
+        step = next_step(found) if state in (State.UNHEALTHY, State.UNKNOWN) else last_step
     statuses = found.evidence.statuses if found.evidence else {}
     return DiagnosedEtcd(
         namespace=surveyed.namespace,
@@ -211,9 +266,8 @@ def _diagnosed(
         members=[_member(each, statuses.get(each.pod), found.refusals) for each in surveyed.members],
         replacement=surveyed.replacement,
         diagnosis=surveyed.diagnosis,
-        next=next_step(found)
-        if state in (State.UNHEALTHY, State.UNKNOWN)
-        else _last_step(found, state, records),
+        next=step,
+        is_only_counted=_is_quick_look(found) and last_step is None,
         cautions=[*cautions.in_detail],
         brief_cautions=[*cautions.in_brief],
         kept=[
@@ -247,9 +301,18 @@ def next_step(found: ExaminedEtcd) -> Remedy:
     return step if step.commands else step.then("diagnose again", again)
 
 
-def _last_step(found: ExaminedEtcd, state: State, records: Sequence[Record]) -> Remedy | None:
-    """Return what is left to do for a healthy etcd. An unfinished run comes first: it restores its own changes."""
-    if (observed := found.evidence) is None or state is not State.HEALTHY:
+def _remedy_to_complete(found: ExaminedEtcd, comparison: FullComparison) -> Remedy:
+    """A stated time limit also makes the comparison run beside another etcd's problem."""
+    if _is_quick_look(found):
+        return remedy_to_compare_in_full(found.etcd.namespace)
+    is_late = found.evidence and _is_out_of_time(found.evidence)
+    seconds = max(comparison.seconds * (LONGER if is_late else 1), USUAL_COMPARISON.seconds)
+    return remedy_to_compare_in_full(found.etcd.namespace, seconds)
+
+
+def _last_step(found: ExaminedEtcd, records: Sequence[Record]) -> Remedy | None:
+    """Return what is left to do for a serving etcd. An unfinished run comes first: it restores its own changes."""
+    if (observed := found.evidence) is None:
         return None
     return remedy_to_finish(observed.stateful_set, records) or remedy_for_healthy_etcd(incident_of(observed))
 
@@ -261,12 +324,12 @@ def _summary(found: ExaminedEtcd, state: State) -> str:
         return "The StatefulSet is scaled to 0."
     if found.evidence is None or found.diagnosis is None:
         return "The pods could not be read."
-    if state is State.HEALTHY and len(found.evidence.statuses) < len(found.evidence.members):
-        return "All pods are Ready, and a member reports a leader and no alarm."
+    if _is_quick_look(found):
+        return QUICK_LOOK
     errors = [error for each in found.evidence.statuses.values() for error in each.errors]
     have_answered = found.evidence.statuses and not (errors or found.refusals)
     is_explained = may_reject_its_clients(found.evidence) or (
-        have_answered and why_uncompared(found.evidence)
+        have_answered and is_data_in_doubt(found.evidence)
     )
     if state is not State.UNKNOWN or not found.diagnosis.is_healthy or is_explained:
         return found.diagnosis.summary

@@ -12,7 +12,7 @@ import asyncio
 from collections.abc import Container, Sequence
 from dataclasses import dataclass, replace
 
-from replace_etcd.diagnosis.evidence.health import why_unasked
+from replace_etcd.diagnosis.evidence.health import is_data_compared, why_unasked
 from replace_etcd.diagnosis.judge import diagnose
 from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.diagnosis.repair.expiry import says_expired
@@ -71,6 +71,12 @@ class ExaminedEtcd:
     """The errors of the queries to Ready pods that could not be asked."""
     recovery: UnfinishedRecovery | None = None
 
+    @property
+    def has_problem(self) -> bool:
+        """Whether a person has to act on this etcd, whatever a comparison of its data would show."""
+        diagnosis = self.diagnosis
+        return bool(self.recovery or (diagnosis and (diagnosis.slow or not diagnosis.is_healthy)))
+
 
 class EtcdSurvey:
     """Diagnoses etcd clusters from one shared listing of pods and nodes, with one deadline for all member queries."""
@@ -112,14 +118,18 @@ class EtcdSurvey:
         thoroughly: bool = False,
         trusts_ready: bool = True,
         is_alone: bool = False,
+        evidence: Observation | None = None,
     ) -> ExaminedEtcd:
-        """Return the result of `read` with its evidence. Without `trusts_ready`, a member is asked even if Ready."""
+        """Return the result of `read` with its evidence, which is observed now unless it is given.
+
+        Without `trusts_ready`, a member is asked even if its pod is Ready.
+        """
         names = stateful_set.pod_names
         pods = {name: pod for name in names if (pod := self._pods.pods.get((etcd.namespace, name)))}
         members = [SurveyedMember(pod=name, health=Health.UNKNOWN) for name in names]
         observed, diagnosis, rollout = None, None, conclusions.unfinished_rollout(stateful_set, pods)
         if etcd.namespace not in self._pods.forbidden:
-            observed = await self._observed(
+            observed = evidence or await self._observed(
                 etcd, stateful_set, thoroughly=thoroughly, trusts_ready=trusts_ready
             )
             diagnosis = assess(observed, obstacle=etcd.why_not, is_alone=is_alone)
@@ -161,6 +171,7 @@ class EtcdSurvey:
             failure=why if str(why) else None,
             diagnosis=diagnosis if has_findings and not recovery else None,
             examined=bool(observed and observed.statuses),
+            data_not_compared=bool(observed and observed.statuses and not is_data_compared(observed)),
         )
         refusals = why_unasked(observed) if observed else []
         return ExaminedEtcd(etcd, surveyed, observed, diagnosis, refusals, recovery)

@@ -20,7 +20,7 @@ from replace_etcd.audit.views import ReplacementView
 from replace_etcd.models.in_words import counted
 from replace_etcd.models.recovery import RecoveryRequest
 from replace_etcd.models.request import ReplacementRequest
-from replace_etcd.models.survey import ONLY_READY, Survey
+from replace_etcd.models.survey import NOT_COMPARED, ONLY_READY, Survey
 from replace_etcd.temporal import worker_queries
 
 REUSE_SECONDS = 60.0
@@ -100,6 +100,7 @@ class Health:
         numbers = {
             "Not healthy": len(self.survey.etcds),
             "Healthy": self.survey.healthy,
+            NOT_COMPARED: self.survey.not_compared,
             ONLY_READY: self.survey.not_examined,
         }
         first, *others = [f"{state}: {number}" for state, number in numbers.items() if number] or [

@@ -19,6 +19,7 @@ from replace_etcd.models.invalid import invalid_setting
 from replace_etcd.models.survey import SurveyRequest
 from replace_etcd.preflight.template import describe
 from replace_etcd.settings import Settings
+from replace_etcd.survey.all_etcds import FullComparison
 from replace_etcd.survey.direct import NoKubeconfig, survey_directly
 from replace_etcd.version import __version__
 
@@ -29,6 +30,14 @@ async def diagnose(
     *,
     user_cluster: options.UserCluster = None,
     report: Annotated[Path | None, "Also write the evidence for a ticket, without secrets.", "FILE"] = None,
+    compare_timeout: Annotated[
+        int | None,
+        typer.Option(
+            min=0,
+            metavar="SECONDS",
+            help=f"How long to compare every key of a large database (default: {FullComparison.seconds}).",
+        ),
+    ] = None,
     verbose: Annotated[
         bool, typer.Option("--verbose", "-v", help="Show how to restore or delete kept data.")
     ] = False,
@@ -38,9 +47,12 @@ async def diagnose(
 
     It needs only a kubeconfig: no Temporal and no worker.
     Exit codes: 0 all are healthy; 1 an etcd is not healthy; 2 bad input or kubeconfig;
-    3 no etcd was found, or not all could be examined.
+    3 no etcd was found, or not all could be examined and compared.
     """
     request = requests.validated(SurveyRequest, {"user_cluster": user_cluster})
+    comparison = (
+        FullComparison() if compare_timeout is None else FullComparison(compare_timeout, beside_problems=True)
+    )
     try:
         found = await survey_directly(
             os.environ.get("KUBECONFIG"),
@@ -48,6 +60,7 @@ async def diagnose(
             request.user_cluster,
             describe,
             invocation.current.overrides,
+            comparison=comparison,
         )
     except NoKubeconfig as error:
         raise CliError(str(error)) from None

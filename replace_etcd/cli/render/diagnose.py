@@ -12,18 +12,19 @@ from collections.abc import Sequence
 import typer
 
 from replace_etcd.cli.wording import line_of, spelled, with_spelled_commands
+from replace_etcd.diagnosis.advice.uncompared import remedy_to_compare_in_full
 from replace_etcd.diagnosis.advice.whose_data import uses_of_kept_data
 from replace_etcd.models.advice_text import printable
 from replace_etcd.models.commands import ours
 from replace_etcd.models.diagnosed import Diagnosed, DiagnosedEtcd, DiagnosedMember, State
 from replace_etcd.models.etcd_diagnosis import Statement
-from replace_etcd.models.in_words import capitalized, size_in_words
+from replace_etcd.models.in_words import capitalized, counted, size_in_words
 from replace_etcd.models.kept_data import kept_line
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.survey import Health
 
 MOST_TABLES = 3
-"""With more clusters than this, the healthy clusters are only counted."""
+"""With more clusters than this, those with nothing to report are only counted."""
 MOST_PROBLEMS = 10
 """The less endangered clusters beyond this number get one line each."""
 WIDEST = 100
@@ -58,7 +59,7 @@ def _for_programs(etcd: DiagnosedEtcd) -> DiagnosedEtcd:
 
 def print_diagnosed(found: Diagnosed, *, verbose: bool = False) -> None:
     """Print the clusters that need attention, and the other clusters if they are few."""
-    problems = [each for each in found.etcds if each.next or each.kept]
+    problems = [each for each in found.etcds if (each.next or each.kept) and not each.is_only_counted]
     shown = found.etcds if len(found.etcds) <= MOST_TABLES else problems[:MOST_PROBLEMS]
     blocks = [_block(each, verbose=verbose) for each in reversed(shown)]
     if others := problems[MOST_PROBLEMS:]:
@@ -68,6 +69,9 @@ def print_diagnosed(found: Diagnosed, *, verbose: bool = False) -> None:
             f"  {line_of(ours('diagnose', user_cluster='NAMESPACE'))}",
         )
         blocks.insert(0, [*_table([("NAMESPACE", "STATEFULSET", "PROBLEM"), *rows]), *hint])
+    if uncompared := sum(each.is_only_counted for each in found.etcds):
+        fact = f"A quick look has found no problem in {counted(uncompared, 'etcd cluster')}, but compares no data."
+        blocks.insert(0, [*_wrapped(fact), *_advice(remedy_to_compare_in_full("NAMESPACE"), "Next: ")])
     if len(found.etcds) > 1:
         counts = [
             f"{len(found.having(state))} {words}" for state, words in IN_WORDS.items() if found.having(state)

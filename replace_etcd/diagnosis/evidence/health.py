@@ -5,7 +5,7 @@ from collections.abc import Collection
 from replace_etcd.diagnosis.evidence.quoting import quoted
 from replace_etcd.etcd.command_results import denial_in
 from replace_etcd.etcd.etcdctl import belongs_to
-from replace_etcd.models.in_words import enumerated, number_in_words
+from replace_etcd.models.in_words import capitalized, enumerated, number_in_words
 from replace_etcd.observation.value import STATUS, Observation
 
 
@@ -16,16 +16,35 @@ def why_uncompared(observed: Observation) -> str:
     return "" if len(observed.members) == 1 and denial_in(why) else why
 
 
+def is_only_sampled(observed: Observation) -> bool:
+    """Whether several members are equal in a sample, and nothing more is known of their data."""
+    sample = observed.majority.sample
+    return sample is not None and len(sample.pods) > 1 and not (sample.difference or sample.is_complete)
+
+
+def is_data_in_doubt(observed: Observation) -> bool:
+    """Whether a comparison has begun, and has shown neither a difference nor equality."""
+    return bool(why_uncompared(observed)) or is_only_sampled(observed)
+
+
+def is_data_compared(observed: Observation) -> bool:
+    """Whether the comparison of the members' data has a verdict. A quick look at etcd compares nothing."""
+    majority = observed.majority
+    has_begun = majority.hashes or majority.sample or majority.why_no_hashes
+    return bool(has_begun) and not is_data_in_doubt(observed)
+
+
 def why_unasked(observed: Observation) -> list[str]:
     """Return the errors of the requests to the members of which only the pod's readiness is known."""
     return [fact.why for fact in observed.unread if fact.what == STATUS]
 
 
 def about_data(observed: Observation) -> str:
-    """Return a sentence if the comparison of the data has failed, or has covered only a sample; else empty."""
-    if why := why_uncompared(observed):
-        return f"Their data could not be compared ({quoted(why)})."
+    """Return a sentence if the comparison of the data has failed, or was not by hashes; else empty."""
     sample = observed.majority.sample
+    if why := why_uncompared(observed):
+        is_late = sample and sample.is_out_of_time
+        return f"{capitalized(why)}." if is_late else f"Their data could not be compared ({quoted(why)})."
     if sample and not sample.difference and len(sample.pods) > 1:
         return f"Their data is {sample.agreement}."
     return ""
@@ -45,7 +64,7 @@ def about_others(observed: Observation, failed: Collection[str], *, are_doubted:
         return (
             f"{count.capitalize()} of the members still {'answers' if is_one else 'answer'}. {data}".strip()
         )
-    if data and why_uncompared(observed):
+    if data and is_data_in_doubt(observed):
         return f"The other {count} answer. {data}"
     return f"The other {count} {'is' if is_one else 'are'} healthy. {data}".strip()
 

@@ -27,6 +27,7 @@ from replace_etcd.models.errors import ReplacementError
 from replace_etcd.models.hashes import DataComparison, Difference
 from replace_etcd.runtime.gather import gather
 from replace_etcd.runtime.time_limit import OutOfTime, time_limit
+from replace_etcd.runtime.waiting import waiting_for
 from replace_etcd.steps.step import reporting
 
 DEFAULT_REQUEST_BYTES = 3 * 2**19
@@ -47,9 +48,13 @@ async def compare_every_key(
 ) -> DataComparison:
     """Continue after a sample, which has shown that every member has reached the revisions of these statuses."""
     ranges = _Ranges(etcd, place, statuses)
-    doing = f"comparing every key of {', '.join(statuses)}, for at most {seconds:.0f} s"
+    what = f"the comparison of every key in {place.user_cluster}, for at most {seconds:.0f} s"
+
+    async def progress() -> str:
+        return ranges.progress
+
     try:
-        with reporting(lambda: f"{doing}: {ranges.progress}"):
+        with waiting_for(what, progress), reporting(lambda: f"waiting for {what}: {ranges.progress}"):
             async with time_limit(seconds):
                 return await ranges.compare(sample)
     except OutOfTime:

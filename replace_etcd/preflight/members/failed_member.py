@@ -2,6 +2,8 @@
 
 from dataclasses import dataclass, field, replace
 
+from replace_etcd.diagnosis.advice.uncompared import remedy_to_compare_in_full
+from replace_etcd.diagnosis.evidence.health import is_only_sampled
 from replace_etcd.diagnosis.next_action import are_replaced_together
 from replace_etcd.diagnosis.repair.membership import remedy_to_remove
 from replace_etcd.etcd.etcdctl import belongs_to, is_address, reachable_urls
@@ -78,7 +80,10 @@ def find_failed_member(
         if len(members.listed) < manifest.replicas:
             refusal = Check.refuse(NAME, str(suspects), "add the missing member first")
         else:
-            refusal = Check.needless(NAME, str(suspects), remedy_without_failed_member(manifest, unfinished))
+            remedy = remedy_without_failed_member(manifest, unfinished)
+            if unfinished.record is None and is_only_sampled(members.observed):
+                remedy = remedy_to_compare_in_full(manifest.namespace).because("every member answers")
+            refusal = Check.needless(NAME, str(suspects), remedy)
         return Identification(ReplacedMember(""), start, [refusal])
 
     replaced, resumption = found

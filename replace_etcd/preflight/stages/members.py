@@ -4,6 +4,7 @@ from contextlib import AsyncExitStack
 from dataclasses import dataclass, field, replace
 from functools import partial
 
+from replace_etcd.diagnosis.evidence.health import is_only_sampled
 from replace_etcd.diagnosis.judge import diagnose
 from replace_etcd.diagnosis.repair.membership import pods_that_left, recovery_adds_members
 from replace_etcd.etcd.client_pod import TrialClient
@@ -13,7 +14,12 @@ from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.plan import Check, Resume, Verdict
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.observation.files import has_known_scripts
-from replace_etcd.observation.observe import WaitLimits, observe, with_majority_of_others
+from replace_etcd.observation.observe import (
+    WaitLimits,
+    observe,
+    with_every_key_compared,
+    with_majority_of_others,
+)
 from replace_etcd.observation.value import Observation
 from replace_etcd.preflight import etcd
 from replace_etcd.preflight.attempt import PreflightAttempt
@@ -50,6 +56,7 @@ from replace_etcd.steps.step import report_progress
 LIMITS = WaitLimits(answer=5, slow_answer=10.0, election=15.0, start=25.0, defragmentation=45.0, pause=0.5)
 """An election takes one or two seconds. The kubelet pauses 10 s, then 20 s, before it restarts a container."""
 NAME = "check etcd"
+COMPARISON_SECONDS = 3000
 
 
 @dataclass(frozen=True)
@@ -109,6 +116,8 @@ async def examine_members(
             objects.procedure.members_of(observed), objects.unfinished, attempt.request
         ):
             observed = await with_majority_of_others(attempt.tools, observed, slow)
+        if _may_have_wrong_value(attempt, objects.unfinished, observed):
+            observed = await with_every_key_compared(attempt.tools, observed, COMPARISON_SECONDS)
     except ReplacementError as error:
         return Unidentified([attempt.refusal_for(NAME, error)])
     if refusal := etcd.refuse_needed_learner_pod(observed):
@@ -117,6 +126,18 @@ async def examine_members(
     observed = observed.without_learner_pods()
     found = await judge_members(attempt, manifest, objects.procedure, objects.unfinished, observed)
     return replace(found, checks=[*held_checks, *found.checks])
+
+
+def _may_have_wrong_value(attempt: PreflightAttempt, unfinished: Unfinished, observed: Observation) -> bool:
+    """Whether only a comparison of every key can show why the named replica is to be replaced.
+
+    `diagnose` names a replica for that reason. An alert, which has an incident, must not make us read a whole database.
+    """
+    request = attempt.request
+    has_other_reason = request.new_volume or request.incident or unfinished.record
+    if not request.failed_replica or has_other_reason:
+        return False
+    return is_only_sampled(observed) and diagnose(observed).is_healthy
 
 
 def _patience(observed: Observation, limits: WaitLimits, *, is_resumed: bool) -> float:

@@ -50,13 +50,22 @@ async def test_command_at_the_end_of_a_run_says_what_etcd_needs(backend, tmp_pat
         await paste(advice.commands, backend.worker_kubeconfig, tmp_path)
 
 
-async def test_a_fleet(backend, monkeypatch, capsys):
+@carries_out("diagnosis.advice.uncompared.remedy_to_compare_in_full")
+async def test_a_fleet(backend, monkeypatch, capsys, tmp_path):
     monkeypatch.setattr(all_etcds, "FEW_ETCDS", 1)
     assert exit_code(await surveyed(backend)) == 3
     _, failed, full, _ = [await backend.make("Parallel") for _ in range(4)]
     found = await surveyed(backend)
     render.print_diagnosed(found)
-    assert (exit_code(found), capsys.readouterr().out) == (0, "4 etcd clusters: 4 healthy.\n")
+    assert exit_code(found) == 3
+    assert capsys.readouterr().out.splitlines() == [
+        "A quick look has found no problem in 4 etcd clusters, but compares no data.",
+        "Next: compare all of the members' data:",
+        "  replace-etcd diagnose --user-cluster NAMESPACE",
+        "",
+        "4 etcd clusters: 4 health unknown.",
+    ]
+    await paste(found.etcds[0].next.commands, backend.worker_kubeconfig, tmp_path)  # exits with 0
 
     with monkeypatch.context() as patch:
 
@@ -81,11 +90,11 @@ async def test_a_fleet(backend, monkeypatch, capsys):
     monkeypatch.setattr(render, "MOST_PROBLEMS", 1)
     render.print_diagnosed(found)
     lines = capsys.readouterr().out.splitlines()
-    assert lines[1].split() == [full.namespace, "kube-etcd", "database", "full"]
+    assert lines[5].split() == [full.namespace, "kube-etcd", "database", "full"]
     assert lines[-3:] == [
         f"  replace-etcd start --user-cluster {failed.namespace}",
         "",
-        "4 etcd clusters: 2 not healthy, 2 healthy.",
+        "4 etcd clusters: 2 not healthy, 2 health unknown.",
     ]
 
     times = dict.fromkeys(("until", "started_at", "updated_at"), found.made_at)

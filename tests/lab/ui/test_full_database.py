@@ -109,4 +109,4 @@ async def read_result(page, incident, folder):
     await shows(page, ALERT["alertname"], folder / "6-audit")
     await page.get_by_role("link", name="Now", exact=True).click()
     await shows(page, "Nothing waits for a person", folder / "7-after")
-    await expect(page.locator("#health")).to_contain_text("Healthy: 1 of 1")
+    await expect(page.locator("#health")).to_contain_text("Serving, data not compared: 1 of 1")

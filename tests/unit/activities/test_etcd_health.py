@@ -290,14 +290,16 @@ async def test_a_large_collection_is_read_in_pages() -> None:
 
 
 @pytest.mark.parametrize(("recent", "asked", "counts"), [("other", 0, (0, 1)), ("tenant", 3, (1, 0))])
-async def test_ready_pods_are_healthy_only_if_they_were_asked_after_an_alert_or_a_run(
+async def test_ready_pods_are_asked_only_after_an_alert_or_a_run_and_are_not_called_healthy(
     recent, asked, counts
 ) -> None:
     cluster = FakeAdminCluster(CommandResult(STATUS, "", 0))
     cluster.last = pod(2, "True")
     found = await surveyed(cluster, recent)
-    assert (len(cluster.asked), (found.healthy, found.not_examined)) == (asked, counts)
-    assert found.etcds[0].instead_of_count == ("" if asked else "Ready, not examined")
+    assert (len(cluster.asked), (found.not_compared, found.not_examined), found.healthy) == (asked, counts, 0)
+    assert found.etcds[0].instead_of_count == (
+        "Serving, data not compared" if asked else "Ready, not examined"
+    )
 
 
 async def test_ready_pods_that_cannot_be_asked_are_not_examined() -> None:

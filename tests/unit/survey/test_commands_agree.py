@@ -329,9 +329,10 @@ async def test_diagnose_names_a_held_run_of_a_healthy_etcd(left, words, command,
     cluster.objects[CONFIG_MAP.plural, metadata["name"]] = {"metadata": metadata, "data": left.to_data()}
     namespace = None if is_one_of_many else "tenant"
     (etcd,) = (await direct._survey(cluster.tools(), namespace, describe)).result.etcds
-    assert etcd.state is State.HEALTHY
+    assert etcd.state is (State.UNKNOWN if is_one_of_many else State.HEALTHY)
+    assert etcd.is_only_counted is (is_one_of_many and words is None)
     if words is None:
-        assert etcd.next is None
+        assert etcd.is_only_counted or etcd.next is None
     else:
         assert (words in etcd.next.sentence, command in etcd.next.commands[0]) == (True, True), etcd.next
 
