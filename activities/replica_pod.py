@@ -16,10 +16,10 @@ from replace_etcd.kubernetes.cluster import POD, Patch
 from replace_etcd.kubernetes.edits.cordon import keep_cordoned
 from replace_etcd.kubernetes.edits.headless_service import publish_all_pods
 from replace_etcd.kubernetes.edits.node_pin import recreate_on_node, selected_hostname, unpin_when_created
-from replace_etcd.kubernetes.edits.patches import replaced
 from replace_etcd.kubernetes.edits.stateful_set import (
     flag_in_pod,
     has_other_revision,
+    on_delete_patch,
     pods_of,
     read_stateful_set,
 )
@@ -54,7 +54,7 @@ class ReplicaPodActivities(Activities):
                 raise PreconditionFailed(
                     f"somebody else edits the StatefulSet: the updateStrategy is {strategy}"
                 )
-            return [] if strategy == ON_DELETE else [replaced("/spec/updateStrategy", ON_DELETE)]
+            return on_delete_patch(found, target)
 
         async with fenced(self._tools, input, defer=True) as attempt:
             await self._template.edit(attempt, target, decide)

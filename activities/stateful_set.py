@@ -14,11 +14,13 @@ from functools import partial
 from temporalio import activity
 
 from activities import Activities
+from replace_etcd.kubernetes.cluster import Patch
 from replace_etcd.kubernetes.edits import headless_service
 from replace_etcd.kubernetes.edits.flag_copy import ensure_flag_copy
-from replace_etcd.kubernetes.edits.halted_rollout import SET_MEANWHILE, noting, strategy_set_meanwhile
+from replace_etcd.kubernetes.edits.halted_rollout import SET_MEANWHILE, noting
 from replace_etcd.kubernetes.edits.patches import touch, untouch
 from replace_etcd.kubernetes.edits.stateful_set import (
+    final_strategy,
     flag_restoring_patch,
     joining_patch,
     left_by_rollback,
@@ -29,7 +31,7 @@ from replace_etcd.kubernetes.edits.stateful_set import (
     pods_of,
     read_stateful_set,
 )
-from replace_etcd.kubernetes.objects import UpdateStrategy
+from replace_etcd.kubernetes.objects import StatefulSet, UpdateStrategy
 from replace_etcd.models import changed
 from replace_etcd.models.errors import ClusterError, Forbidden, Invalid, PreconditionFailed, Unreachable
 from replace_etcd.models.failure import Failure
@@ -101,15 +103,16 @@ class StatefulSetActivities(Activities):
         async with fenced(self._tools, input, defer=True) as attempt:
             stateful_set = await read_stateful_set(self._tools, target)
             stateful_set = await self._template.wait_until_observed(stateful_set, target)
+            target = changed(target, update_strategy=final_strategy(stateful_set, target))
             left = left_by_rollout(stateful_set, await pods_of(self._tools, stateful_set), target)
-            if left:
-                # `OnDelete` has to stay. Note the original strategy, so that a later repair can restore it.
-                noting = partial(noting_strategy, target=target)
-                await self._template.edit(attempt, target, noting, waits=False)
-            else:
-                # No pod differs from the template, so there is no need to wait for the controller.
-                restoring = partial(original_strategy_patch, target=target)
-                await self._template.edit(attempt, target, restoring, found=stateful_set, waits=False)
+            # If `OnDelete` has to stay, note the strategy, so that a later repair can restore it.
+            patch_for = noting_strategy if left else original_strategy_patch
+
+            def decide(found: StatefulSet) -> Patch:
+                return [*patch_for(found, target), *noting(found, {SET_MEANWHILE: None})]
+
+            # No pod restarts, so there is no need to wait for the controller.
+            await self._template.edit(attempt, target, decide, found=stateful_set, waits=False)
             left += await self._restore_service(attempt, target)
         return LeftInPlace.of(*left, note=left or in_words(target.update_strategy))
 
@@ -141,7 +144,7 @@ class StatefulSetActivities(Activities):
         edit = partial(self._template.edit, attempt, target)
         await edit(lambda now: flag_restoring_patch(now, target) or [touch(now)])
         found = await edit(untouch)
-        strategy = strategy_set_meanwhile(found) or target.update_strategy
+        strategy = final_strategy(found, target)
         serving = await self._template.restore_strategy(attempt, changed(target, update_strategy=strategy))
         if SET_MEANWHILE in found.annotations:
             await edit(lambda now: noting(now, {SET_MEANWHILE: None}))

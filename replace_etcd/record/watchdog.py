@@ -20,7 +20,7 @@ from replace_etcd.kubernetes.edits.patches import Change, guarded_delete, guarde
 from replace_etcd.kubernetes.edits.stateful_set import (
     flag_in_pod,
     flag_of,
-    strategy_during_replacement,
+    on_delete_patch,
     suspend_hooks,
 )
 from replace_etcd.kubernetes.objects import StatefulSet
@@ -207,9 +207,7 @@ def _restoring_patch(found: StatefulSet | None, target: ReplacementTarget, flag:
     """Return the patch that restores the edit; empty if the edit is intact, or the StatefulSet was re-created."""
     if found is None or found.uid != target.stateful_set_uid:
         return []
-    operations: Patch = []
-    if found.update_strategy.json != strategy_during_replacement(target):
-        operations.append(replaced("/spec/updateStrategy", strategy_during_replacement(target)))
+    operations = on_delete_patch(found, target)
     if flag and flag_of(found, target) == target.flag.original != target.flag.existing:
         operations.append(replaced(target.flag.path, target.flag.existing))
     return [*operations, *suspend_hooks(target.flag, found)] if flag else operations

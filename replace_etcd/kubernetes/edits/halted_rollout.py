@@ -36,7 +36,7 @@ def former_strategy(stateful_set: StatefulSet) -> UpdateStrategy:
 
 
 def strategy_set_meanwhile(stateful_set: StatefulSet) -> Object | None:
-    """Return the strategy that somebody has set during a run, while the run's rollback has replaced it."""
+    """Return the strategy that somebody has set during a run, while the run has replaced it with `OnDelete`."""
     noted = _noted(stateful_set, SET_MEANWHILE)
     return noted if isinstance(noted, dict) else None
 

@@ -7,7 +7,12 @@ StatefulSet controller creates that pod: a survivor that is re-created in these 
 
 from replace_etcd.kubernetes.cluster import NODE, POD, STATEFUL_SET, Patch
 from replace_etcd.kubernetes.edits.patches import ChangePermit, added, guarded_delete, guarded_patch
-from replace_etcd.kubernetes.edits.stateful_set import must_match_target, pods_of, stateful_set_name
+from replace_etcd.kubernetes.edits.stateful_set import (
+    must_match_target,
+    on_delete_patch,
+    pods_of,
+    stateful_set_name,
+)
 from replace_etcd.kubernetes.objects import Object, Pod, PodTemplate, StatefulSet
 from replace_etcd.kubernetes.placement.scheduling import HOSTNAME
 from replace_etcd.kubernetes.waits import until_observed, wait_for
@@ -109,7 +114,8 @@ async def _edit(
 
     def decide(found: StatefulSet | None) -> Patch:
         stateful_set = must_match_target(found, target)
-        return pinning(stateful_set, hostname) if hostname else unpinning(stateful_set)
+        edit = pinning(stateful_set, hostname) if hostname else unpinning(stateful_set)
+        return [*on_delete_patch(stateful_set, target), *edit] if edit else []  # notes a foreign strategy
 
     name, namespace = stateful_set_name(target), target.user_cluster
     patched = await guarded_patch(tools, permit, STATEFUL_SET, name, namespace, change=decide)

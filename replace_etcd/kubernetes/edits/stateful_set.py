@@ -7,7 +7,13 @@ replacement at that moment. A pod runs the hook of its own spec, so the pod that
 
 from replace_etcd.kubernetes import kubectl_commands
 from replace_etcd.kubernetes.cluster import POD, STATEFUL_SET, Patch
-from replace_etcd.kubernetes.edits.halted_rollout import FORMER, SET_MEANWHILE, noting, remedy_to_resume
+from replace_etcd.kubernetes.edits.halted_rollout import (
+    FORMER,
+    SET_MEANWHILE,
+    noting,
+    remedy_to_resume,
+    strategy_set_meanwhile,
+)
 from replace_etcd.kubernetes.edits.patches import added, replaced, tested
 from replace_etcd.kubernetes.edits.stopped_pod import has_finalizer
 from replace_etcd.kubernetes.nearby import selector_text
@@ -56,6 +62,26 @@ def strategy_during_replacement(target: ReplacementTarget) -> Object:
     return target.edit_policy.update_strategy(target.update_strategy)
 
 
+def on_delete_patch(found: StatefulSet, target: ReplacementTarget) -> Patch:
+    """Return the patch that sets `OnDelete`; empty if that is set, or if a controller would revert the edit.
+
+    A strategy that somebody else has set is noted in the same patch, so that the run ends with that strategy.
+    """
+    strategy = found.update_strategy.json
+    if strategy == ON_DELETE or not target.edit_policy.allows_edits:
+        return []
+    theirs = None if strategy == target.update_strategy else strategy
+    return [*noting(found, {SET_MEANWHILE: theirs}), replaced("/spec/updateStrategy", ON_DELETE)]
+
+
+def final_strategy(found: StatefulSet, target: ReplacementTarget) -> Object:
+    """Return the strategy that the run ends with: the last strategy that somebody else has set, else the original."""
+    strategy = found.update_strategy.json
+    if strategy != ON_DELETE:
+        return strategy
+    return strategy_set_meanwhile(found) or target.update_strategy
+
+
 def on_delete_stays(pods: list[str]) -> str:
     """Return the message that the update strategy is not restored, because that would restart these pods."""
     return f"updateStrategy stays OnDelete, because a rollout would restart {', '.join(pods)}"
@@ -89,7 +115,7 @@ def joining_patch(found: StatefulSet, target: ReplacementTarget) -> Patch:
         tested(target.flag.path, flag),
         tested("/spec/updateStrategy", strategy),
         replaced(target.flag.path, target.flag.existing),
-        replaced("/spec/updateStrategy", temporary),
+        *on_delete_patch(found, target),
         *hooks,
     ]
 
@@ -105,9 +131,7 @@ def original_flag_patch(found: StatefulSet, target: ReplacementTarget) -> Patch:
             tested(target.flag.path, target.flag.existing),
             replaced(target.flag.path, target.flag.original),
         ]
-    if operations and found.update_strategy.json != strategy_during_replacement(target):
-        operations.append(replaced("/spec/updateStrategy", strategy_during_replacement(target)))
-    return operations
+    return [*operations, *on_delete_patch(found, target)] if operations else []
 
 
 def original_strategy_patch(found: StatefulSet, target: ReplacementTarget) -> Patch:
@@ -129,7 +153,7 @@ def left_by_rollout(found: StatefulSet, pods: list[Pod], target: ReplacementTarg
     """Return `OnDelete` as a leftover if the original strategy would restart a pod; empty if it may be restored."""
     strategy = UpdateStrategy(target.update_strategy)
     restarted = [pod.name for pod in pods if would_restart(pod, found, strategy)]
-    if restarted and target.update_strategy != strategy_during_replacement(target):
+    if restarted and found.update_strategy.json == ON_DELETE and target.edit_policy.allows_edits:
         return [Failure(cause=on_delete_stays(restarted), remedies=[remedy_to_roll_out(target)])]
     return []
 
@@ -150,16 +174,11 @@ def noting_strategy(found: StatefulSet, target: ReplacementTarget) -> Patch:
 
 
 def flag_restoring_patch(found: StatefulSet, target: ReplacementTarget) -> Patch:
-    """Return the patch that restores the flag and sets `OnDelete`; empty unless the flag still has our value.
-
-    A strategy that somebody else has set is noted in the same patch, so that a later attempt restores it, too.
-    """
+    """Return the patch that restores the flag and sets `OnDelete`; empty unless the flag still has our value."""
     operations = restore_hooks(target.flag, found)
     if flag_of(found, target) == target.flag.existing != target.flag.original:
         operations.append(replaced(target.flag.path, target.flag.original))
-    strategy = found.update_strategy.json
-    note = [] if strategy in (ON_DELETE, target.update_strategy) else noting(found, {SET_MEANWHILE: strategy})
-    return [*operations, *note, replaced("/spec/updateStrategy", ON_DELETE)] if operations else []
+    return [*operations, *on_delete_patch(found, target)] if operations else []
 
 
 def strategy_restoring_patch(found: StatefulSet, target: ReplacementTarget) -> Patch:
@@ -258,19 +277,19 @@ def flag_in_pod(pod: Pod, target: ReplacementTarget) -> str | None:
     return text
 
 
-def suspend_hooks(flag: FlagPlace, found: StatefulSet | None = None) -> Patch:
-    """Return the operations that remove the hooks; given the StatefulSet, only those that it has as planned."""
-    hooks = flag.lifecycles.items()
-    unchanged = [
-        pointer for pointer, hook in hooks if found is None or read_pointer(found.json, pointer) == hook
+def suspend_hooks(flag: FlagPlace, found: StatefulSet) -> Patch:
+    """Return the operations that remove the hooks which the StatefulSet has as planned."""
+    return [
+        added(pointer, flag.without_hook(pointer))
+        for pointer, lifecycle in flag.lifecycles.items()
+        if read_pointer(found.json, pointer) == lifecycle
     ]
-    return [added(pointer, flag.without_hook(pointer)) for pointer in unchanged]
 
 
-def restore_hooks(flag: FlagPlace, found: StatefulSet | None = None) -> Patch:
-    """Return the operations that restore the hooks; given the StatefulSet, not where somebody else has edited them."""
+def restore_hooks(flag: FlagPlace, found: StatefulSet) -> Patch:
+    """Return the operations that restore the hooks, except where somebody else has edited them."""
     return [
         added(pointer, lifecycle)
         for pointer, lifecycle in flag.lifecycles.items()
-        if found is None or read_pointer(found.json, pointer) == flag.without_hook(pointer)
+        if read_pointer(found.json, pointer) == flag.without_hook(pointer)
     ]

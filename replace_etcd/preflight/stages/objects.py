@@ -15,6 +15,7 @@ from replace_etcd.kubernetes.shapes.hosted_etcd import too_few
 from replace_etcd.models.errors import ReplacementError
 from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.plan import Check, any_refusal
+from replace_etcd.models.request import Procedure
 from replace_etcd.observation import namespace
 from replace_etcd.observation.files import read_pod_needs
 from replace_etcd.observation.healers import read_healers
@@ -35,7 +36,7 @@ from replace_etcd.preflight.members.resume import check_record
 from replace_etcd.preflight.procedure import PlannedProcedure
 from replace_etcd.preflight.procedures import choice
 from replace_etcd.preflight.procedures.runbook import PlannedRunbook
-from replace_etcd.preflight.stateful_set.controllers import check_who_replaces
+from replace_etcd.preflight.stateful_set.controllers import check_empty_dirs, check_who_replaces
 from replace_etcd.preflight.trials.utility_pod import delete_left_over_trial
 from replace_etcd.record.unfinished_recovery import unfinished_recovery
 from replace_etcd.settings import Settings
@@ -180,7 +181,7 @@ async def examine_manifest(
     checks += [*verdicts, *flag_checks]
     if any_refusal(checks):
         return ExaminedObjects(manifest, procedure, checks, is_fatal=True)
-    unpaused = await _examine_healers(tools, manifest, procedure, unfinished)
+    unpaused = await _examine_healers(attempt, manifest, procedure, unfinished)
     checks += [
         check for check in procedure.check_managers(manifest) if not (unpaused and check.name == ARGO_CD)
     ]
@@ -196,12 +197,16 @@ async def examine_manifest(
 
 
 async def _examine_healers(
-    tools: Toolbox, manifest: Manifest, procedure: PlannedProcedure, unfinished: Unfinished
+    attempt: PreflightAttempt, manifest: Manifest, procedure: PlannedProcedure, unfinished: Unfinished
 ) -> list[Check]:
     """Refuse a healer that is not paused. An unfinished replacement is not refused: it is safest to finish it."""
     if unfinished.target or not procedure.needs_pause:
         return []
-    return refuse_active(await read_healers(tools, manifest.stateful_set), DANGER)
+    healers = await read_healers(attempt.tools, manifest.stateful_set)
+    refusals = refuse_active(healers, DANGER)
+    if refusals or attempt.request.procedure is Procedure.RUNBOOK:
+        return refusals
+    return check_empty_dirs(manifest, healers)
 
 
 async def _refuse_unusable(tools: Toolbox, manifest: Manifest, *, with_pods: bool) -> ExaminedObjects | None:

@@ -4,8 +4,10 @@ Two parties must never change the membership at the same time. The first check s
 (`replace_etcd.models.variants`).
 """
 
+from collections.abc import Sequence
 from datetime import timedelta
 
+from replace_etcd.diagnosis.changes.owners import PAUSE, remedy_to_pause_healers, state_in_words
 from replace_etcd.kubernetes import kubectl_commands
 from replace_etcd.kubernetes.cluster import FIELD_MANAGER
 from replace_etcd.kubernetes.edits.field_owners import (
@@ -17,11 +19,13 @@ from replace_etcd.kubernetes.edits.field_owners import (
 )
 from replace_etcd.kubernetes.edits.patches import replaced
 from replace_etcd.kubernetes.objects import StatefulSet
+from replace_etcd.kubernetes.shapes.data_directory import data_ends_with_pod
 from replace_etcd.kubernetes.shapes.hosted_etcd import read_etcd
 from replace_etcd.kubernetes.shapes.known_shapes import recognise
 from replace_etcd.models.discovery import JoinMethod
+from replace_etcd.models.healer import Healer
 from replace_etcd.models.plan import Check
-from replace_etcd.models.remedy import Remedy
+from replace_etcd.models.remedy import START_AGAIN, Remedy
 from replace_etcd.preflight.facts import Judged, Manifest, Product, Unfinished
 
 NAME = "who replaces members"
@@ -60,6 +64,20 @@ def unknown_owners(manifest: Manifest) -> str:
         for owner in controlling_owners(manifest.stateful_set)
         if not (known and owner.api_version.rpartition("/")[0] == known)
     )
+
+
+def check_empty_dirs(manifest: Manifest, healers: Sequence[Healer]) -> list[Check]:
+    """Refuse an edit of the template if a tool whose pause is not seen could restart survivors without their data."""
+    unpaused = state_in_words(healers)
+    if not unpaused or not data_ends_with_pod(manifest.stateful_set.template, manifest.container):
+        return []
+    if not unknown_owners(manifest) and not any(appliers(manifest.stateful_set)):
+        return []  # only the controller of a known product, which accepts the edit
+    danger = "a sync could restart the healthy members, whose data is in an emptyDir and would be deleted"
+    remedy = remedy_to_pause_healers(healers).then(
+        f"{START_AGAIN} with --procedure runbook, which confirms the pause"
+    )
+    return [Check.refuse(PAUSE, [*unpaused, danger], remedy)]
 
 
 def check_edited_fields(manifest: Manifest, edited: list[str]) -> list[Check]:

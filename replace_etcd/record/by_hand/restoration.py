@@ -9,8 +9,8 @@ from shlex import join, quote
 
 from replace_etcd.kubernetes.edits.cordon import HOLDER_PREFIX
 from replace_etcd.kubernetes.edits.disruption_budget import INSTEAD_OF, TEMPORARY
-from replace_etcd.kubernetes.edits.patches import replaced, tested
-from replace_etcd.kubernetes.edits.stateful_set import restore_hooks
+from replace_etcd.kubernetes.edits.halted_rollout import SET_MEANWHILE
+from replace_etcd.kubernetes.edits.patches import added, replaced, tested
 from replace_etcd.kubernetes.objects import DisruptionBudget, Object
 from replace_etcd.kubernetes.pods.utility_pod import utility_pod_name
 from replace_etcd.models.record import TAKEN_BY_HAND, Record
@@ -129,16 +129,35 @@ class Restoration:
             tested(flag.path, flag.existing),
             replaced(flag.path, flag.original),
             replaced("/spec/updateStrategy", ON_DELETE),
-            *restore_hooks(flag),
         ]
         existing = quote(flag.existing.rstrip("\n"))  # as `$(...)` prints it
         return [
             remark("Restore --initial-cluster-state. With the strategy OnDelete, no pod restarts."),
             f"flag=$(field {self._stateful_set} {_jsonpath(flag.path)})",
             f'if [ "$flag" = {existing} ]; then',
-            f"  {self._patch(edit)}",
+            f"  strategy=$(field {self._stateful_set} '{{.spec.updateStrategy}}')",
+            '  case "$strategy" in *OnDelete*) ;; *)',
+            f'    {self._kubectl} annotate --overwrite {self._stateful_set} "{SET_MEANWHILE}=$strategy" ;;',
+            "  esac",
+            *(f"  {line}" for line in self._with_hooks(edit)),
             "fi",
             "within_a_minute is_observed",
+        ]
+
+    def _with_hooks(self, edit: list[Object]) -> list[str]:
+        """Apply the edit, and restore the preStop hooks in the same patch, unless somebody has set such a hook."""
+        lifecycles = self._target.flag.lifecycles
+        hooks = {f"{pointer}/preStop": lifecycle["preStop"] for pointer, lifecycle in lifecycles.items()}
+        if not hooks:
+            return [self._patch(edit)]
+        return [
+            f"hooks=$(field {self._stateful_set} {''.join(map(_jsonpath, hooks))})",
+            'if [ -z "$hooks" ]; then',
+            f"  {self._patch([*edit, *(added(pointer, hook) for pointer, hook in hooks.items())])}",
+            "else",
+            f"  {self._patch(edit)}",
+            "  echo 'The preStop hooks stay as they are, because somebody has set one.'",
+            "fi",
         ]
 
     def _waiting_pod(self) -> list[str]:
@@ -160,11 +179,17 @@ class Restoration:
         if target.update_strategy == ON_DELETE:
             return []
         are_current = " && ".join(f"is_current {quote(pod)}" for pod in target.member_pods)
+        # The shell puts the JSON in `wanted` into the quoted patch.
+        restore = self._patch([replaced("/spec/updateStrategy", "$wanted")])
+        restore = restore.replace('"$wanted"', """'"$wanted"'""")
         return [
             remark("Restore the update strategy, unless a rollout would restart a pod."),
             f"strategy=$(field {self._stateful_set} '{{.spec.updateStrategy.type}}')",
             f'if [ "$strategy" = OnDelete ] && is_observed && {are_current}; then',
-            f"  {self._patch([replaced('/spec/updateStrategy', target.update_strategy)])}",
+            f"  wanted=$(field {self._stateful_set} '{{.metadata.annotations.{SET_MEANWHILE}}}')",
+            f'  [ -n "$wanted" ] || wanted={_as_json(target.update_strategy)}',
+            f"  {restore}",
+            f"  {self._kubectl} annotate {self._stateful_set} {SET_MEANWHILE}-",
             'elif [ "$strategy" = OnDelete ]; then',
             "  echo 'The update strategy stays OnDelete, because a rollout would restart a pod.'",
             "fi",

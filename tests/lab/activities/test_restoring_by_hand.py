@@ -1,8 +1,12 @@
 """The record's commands of kubectl, on a real control plane: they start no script and restart no running pod."""
 
+import json
+
 import pytest
 
 from replace_etcd.kubernetes.edits.cordon import HOLDER_PREFIX
+from replace_etcd.kubernetes.edits.halted_rollout import SET_MEANWHILE
+from replace_etcd.kubernetes.edits.patches import added
 from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.record import TAKEN_BY_HAND
@@ -23,6 +27,8 @@ RECORD = Settings().record
 NEW, EXISTING = (f"--initial-cluster-state={state}" for state in ("new", "existing"))
 ETCD = {"command": ["/usr/local/bin/etcd"], "args": [NEW]}
 HOOK = {"preStop": {"exec": {"command": ["/prestop.sh"]}}}
+LIFECYCLE = "/spec/template/spec/containers/0/lifecycle"
+PAUSED = {"type": "RollingUpdate", "rollingUpdate": {"partition": 3}}
 OTHER = {"name": "other", "image": "example.com/image:1"}
 
 
@@ -112,6 +118,32 @@ async def test_waiting_survivor_with_the_edited_template_keeps_strategy_and_cord
     await run.recreate("etcd-2", await run.scratch.pods())
     await run.restore()
     assert await run.state() == ("new", "OnDelete", True)
+
+
+@pytest.mark.parametrize(
+    "theirs", [{"postStart": HOOK["preStop"]}, {"preStop": {"exec": {"command": ["/new"]}}}]
+)
+async def test_hook_and_strategy_that_somebody_has_set_meanwhile_stay(run, theirs):
+    await run.begin(pod_spec(container=ETCD))
+    flag = run.record.target.flag.model_copy(update={"lifecycles": {LIFECYCLE: HOOK}})
+    run.record = run.record.model_copy(update={"target": run.record.target.model_copy(update={"flag": flag})})
+    edit = [added(LIFECYCLE, theirs), added("/spec/updateStrategy", PAUSED)]
+    await run.scratch.client.patch("statefulsets", "etcd", edit, run.scratch.namespace)
+    await run.restore()
+    found = await run.scratch.get("statefulsets", "etcd")
+    assert found["spec"]["template"]["spec"]["containers"][0]["lifecycle"] == HOOK | theirs
+    assert await run.state() == ("new", "OnDelete", True)
+    assert json.loads(found["metadata"]["annotations"][SET_MEANWHILE])["rollingUpdate"]["partition"] == 3
+
+
+async def test_strategy_that_somebody_has_set_meanwhile_is_restored(run):
+    await run.begin(pod_spec(container=ETCD))
+    note = {"metadata": {"annotations": {SET_MEANWHILE: json.dumps(PAUSED)}}}
+    await run.scratch.client.patch("statefulsets", "etcd", note, run.scratch.namespace)
+    await run.restore()
+    found = await run.scratch.get("statefulsets", "etcd")
+    assert found["spec"]["updateStrategy"]["rollingUpdate"]["partition"] == 3
+    assert SET_MEANWHILE not in found["metadata"].get("annotations", {})
 
 
 async def test_cordon_of_another_run_stays(run):

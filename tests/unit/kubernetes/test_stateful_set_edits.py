@@ -3,11 +3,15 @@
 A state of the StatefulSet is written as its flag, its strategy, and its preStop hook if it has one.
 """
 
+import json
+from functools import partial
+
 import jsonpatch
 import pytest
 
 from replace_etcd.kubernetes.edits import stateful_set as edits
 from replace_etcd.kubernetes.edits.halted_rollout import (
+    SET_MEANWHILE,
     former_strategy,
     remedy_to_resume,
     strategy_set_meanwhile,
@@ -21,6 +25,7 @@ from replace_etcd.models.errors import PreconditionFailed
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.remedy import Remedy
+from replace_etcd.record.watchdog import _restoring_patch
 from tests.support.scripted.script import TARGET
 
 FLAG = "--initial-cluster-state="
@@ -129,11 +134,30 @@ def test_flag_is_restored_only_under_on_delete(decide, target, before, expected)
     assert_patch(decide, target, before, expected)
 
 
-def test_rollback_notes_a_strategy_that_somebody_else_has_set():
+def patched(found, patch):
+    return StatefulSet(jsonpatch.apply_patch(found.json, patch))
+
+
+HALTING = [edits.flag_restoring_patch, edits.original_flag_patch, partial(_restoring_patch, flag=False)]
+
+
+@pytest.mark.parametrize("decide", HALTING)
+def test_strategy_that_somebody_else_has_set_is_noted_when_on_delete_replaces_it(decide):
     found = stateful_set("existing partition")
-    patched = StatefulSet(jsonpatch.apply_patch(found.json, edits.flag_restoring_patch(found, USUAL)))
-    assert patched.json["spec"] == stateful_set("new on-delete").json["spec"]
-    assert (strategy_set_meanwhile(found), strategy_set_meanwhile(patched)) == (None, STRATEGIES["partition"])
+    halted = patched(found, decide(found, USUAL))
+    assert halted.update_strategy.json == STRATEGIES["on-delete"]
+    assert (strategy_set_meanwhile(found), strategy_set_meanwhile(halted)) == (None, STRATEGIES["partition"])
+
+
+@pytest.mark.parametrize("decide", [*HALTING, edits.joining_patch])
+def test_noted_strategy_is_forgotten_if_somebody_returns_to_the_original(decide):
+    note = {SET_MEANWHILE: json.dumps(STRATEGIES["partition"])}
+    found = stateful_set("existing rolling").with_metadata({"annotations": note})
+    assert strategy_set_meanwhile(patched(found, decide(found, USUAL))) is None
+
+
+def test_watchdog_leaves_the_strategy_of_a_reconciled_stateful_set_alone():
+    assert _restoring_patch(stateful_set("existing partition"), RECONCILED, flag=False) == []
 
 
 @pytest.mark.parametrize(
@@ -185,12 +209,6 @@ def test_strategy_that_is_not_restored_is_noted_for_a_repair():
     found = stateful_set("new on-delete")
     noted = jsonpatch.apply_patch(found.json, edits.noting_strategy(found, PARTITIONED))
     assert former_strategy(StatefulSet(noted)).json == STRATEGIES["partition"]
-
-
-def test_hooks_are_edited_unconditionally_without_a_stateful_set():
-    with_hook, without = stateful_set("new rolling hook").json, stateful_set("new rolling").json
-    assert jsonpatch.apply_patch(with_hook, edits.suspend_hooks(WITH_HOOK.flag)) == without
-    assert jsonpatch.apply_patch(without, edits.restore_hooks(WITH_HOOK.flag)) == with_hook
 
 
 def reverted(flag, strategy):

@@ -239,3 +239,32 @@ async def test_request_selects_the_stateful_set_by_name_or_by_pod(asked: dict[st
 async def test_the_only_etcd_needs_no_name() -> None:
     which = await find_stateful_set(tools_for(stateful_sets.KAMAJI), "tenant")
     assert which.stateful_set == stateful_sets.KAMAJI
+
+
+FLUX = {"kustomize.toolkit.fluxcd.io/name": "etcd"}
+
+
+@pytest.mark.parametrize(
+    ("labels", "owner", "has_claim", "request_fields", "is_refused"),
+    [
+        (FLUX, "", False, {}, True),
+        ({"argocd.argoproj.io/instance": "etcd"}, "", False, {}, True),
+        ({}, "example.com Database", False, {}, True),
+        (FLUX, "", False, {"procedure": "runbook"}, False),
+        (FLUX, "", True, {"drain": "node"}, False),
+        ({}, "", False, {}, False),
+    ],
+)
+async def test_empty_dirs_are_refused_beside_a_tool_that_may_restart_a_survivor(
+    labels: dict[str, str], owner: str, has_claim: bool, request_fields: dict[str, str], is_refused: bool
+) -> None:
+    made = created(stateful_sets.stateful_set("etcd", owner=owner))
+    made["metadata"]["labels"] |= labels
+    if not has_claim:
+        del made["spec"]["volumeClaimTemplates"]
+        made["spec"]["template"]["spec"]["volumes"] = [{"name": "disk", "emptyDir": {}}]
+    tools = tools_for(made)
+    tools.cluster.permitted = AsyncMock(return_value=False)
+    objects = await examined(tools, stateful_set="etcd", **request_fields)
+    refusals = [check for check in objects.checks if check.verdict is Verdict.REFUSE]
+    assert ["--procedure runbook" in check.remedy for check in refusals] == [True] * is_refused

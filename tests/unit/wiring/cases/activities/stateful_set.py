@@ -22,6 +22,11 @@ from tests.unit.wiring.world import answers, attempt, cases, gone, inputs, put, 
 halted = stateful_set(updateStrategy=ON_DELETE)
 other_stateful_set = put(STATEFUL_SET, ETCD, metadata={"uid": "uid-other"})
 
+
+def noted(strategy):
+    return put(STATEFUL_SET, ETCD, metadata={"annotations": {SET_MEANWHILE: json.dumps(strategy)}})
+
+
 CASES = [
     *cases(
         "join_existing_on_delete",
@@ -47,6 +52,14 @@ CASES = [
         widened,
         also={
             "a pod would restart": [edited, new_pod(), stateful_set(template=template())],
+            "the watchdog has replaced somebody's strategy": [noted(PARTITION)],
+            "that strategy would restart a pod": [
+                noted(ROLLING | {"rollingUpdate": {"partition": 1}}),
+                edited,
+                new_pod(),
+                stateful_set(template=template()),
+            ],
+            "somebody has just set a strategy": [stateful_set(updateStrategy=PARTITION)],
             "the controller is behind": [put(STATEFUL_SET, ETCD, metadata={"generation": 2})],
         },
     ),
@@ -61,7 +74,7 @@ CASES = [
             "somebody has set a strategy": [stateful_set(updateStrategy=PARTITION)],
             "an earlier attempt has replaced that strategy": [
                 stateful_set(template=template()),
-                put(STATEFUL_SET, ETCD, metadata={"annotations": {SET_MEANWHILE: json.dumps(PARTITION)}}),
+                noted(PARTITION),
             ],
             "somebody has set the flag": [stateful_set(template=template("other"))],
             "the StatefulSet is deleted": [gone(STATEFUL_SET, ETCD)],
