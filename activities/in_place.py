@@ -27,6 +27,7 @@ from replace_etcd.kubernetes.edits.stateful_set import read_stateful_set
 from replace_etcd.kubernetes.held_back_pods import create_held_back_pods, without_owner
 from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.kubernetes.shapes.disaster_recovery import DELETES, may_be_on
+from replace_etcd.membership.failed_pod_release import why_kept_stopped
 from replace_etcd.membership.learner_pod import becomes_voter, hand_over
 from replace_etcd.models.commands import ours
 from replace_etcd.models.errors import (
@@ -35,7 +36,14 @@ from replace_etcd.models.errors import (
     ReplacementError,
     VolumeTaken,
 )
-from replace_etcd.models.steps import HandOverInput, NewMemberInput, StepInput, StepResult, WatchInput
+from replace_etcd.models.steps import (
+    HandOverInput,
+    LeftInPlace,
+    NewMemberInput,
+    StepInput,
+    StepResult,
+    WatchInput,
+)
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.preflight.recheck import Moment, recheck_before_change
 from replace_etcd.record.events import send_stop_event
@@ -176,16 +184,21 @@ class InPlaceActivities(Activities):
         restores=True,
         priority=FIRST,
     )
-    async def release_failed_pod(self, input: StepInput) -> StepResult:
-        """Undo `hold_failed_pod`. Idempotent: only our finalizer and our edit of the Service are removed."""
+    async def release_failed_pod(self, input: StepInput) -> LeftInPlace:
+        """Undo `hold_failed_pod`. Idempotent: only our finalizer and our edit of the Service are removed.
+
+        A pod stays stopped if its next start could delete its data.
+        """
         target = input.target
         async with fenced(self._tools, input, defer=True) as attempt:
-            if target.has_start_scripts:
+            kept = await why_kept_stopped(self._tools, attempt, target)
+            released = [replica for replica in target.replicas if replica not in kept]
+            if released and target.has_start_scripts:
                 await self._start_must_keep_data(target)
             # The controller does not notice when a pod that it does not own (an orphan) goes away. So this step creates
             # the successors of orphans, as it creates the pods that `OrderedReady` holds back.
             orphans = await without_owner(self._tools, target.user_cluster, target.replicas)
-            for replica in target.replicas:
+            for replica in released:
                 await stopped_pod.release(self._tools, attempt, replica, target.user_cluster)
             await restore_headless_service(self._tools, attempt, target)
             creation = await create_held_back_pods(
@@ -197,7 +210,7 @@ class InPlaceActivities(Activities):
                 revisions=target.revisions,
                 overlooked=orphans,
             )
-        return StepResult(note=str(creation))
+        return LeftInPlace.of(*kept.values(), note=[*kept.values(), str(creation)], is_incomplete=bool(kept))
 
     async def _start_must_keep_data(self, target: ReplacementTarget) -> None:
         """Raise `NotYet` while the pod's successor would delete its data: ETCD_DISASTER_RECOVERY is on, and the peers

@@ -40,6 +40,7 @@ from replace_etcd.kubernetes.edits.patches import added, guarded_patch
 from replace_etcd.kubernetes.objects import Node, Pod
 from replace_etcd.kubernetes.placement.nodes import is_planned_node
 from replace_etcd.kubernetes.waits import until_gone
+from replace_etcd.membership.failed_pod_release import why_kept_stopped
 from replace_etcd.models import changed
 from replace_etcd.models.errors import (
     ClusterError,
@@ -51,9 +52,13 @@ from replace_etcd.models.errors import (
     PreconditionFailed,
 )
 from replace_etcd.models.failure import as_line
+from replace_etcd.models.phase import Phase
+from replace_etcd.models.plan import DrainedPod
+from replace_etcd.models.record import EvictedPod
 from replace_etcd.models.steps import (
     DrainInput,
     EvictionInput,
+    LeftInPlace,
     NodeTaken,
     StepInput,
     StepResult,
@@ -62,6 +67,7 @@ from replace_etcd.models.steps import (
     WatchInput,
 )
 from replace_etcd.models.target import ReplacementTarget
+from replace_etcd.observation.replica import now_of
 from replace_etcd.preflight.recheck import Moment, recheck_before_change
 from replace_etcd.record.events import send_event
 from replace_etcd.record.fence import Attempt, fenced
@@ -79,6 +85,8 @@ EVICTED_SECONDS = 45.0
 WATCH_SECONDS = 60.0
 TURN_SECONDS = 600.0
 WATCHDOG_SECONDS = 1.0
+CLOCK_TOLERANCE = timedelta(seconds=2)
+"""The API server states its time, and a pod's creation, in whole seconds."""
 
 
 class NodeActivities(Activities):
@@ -155,12 +163,14 @@ class NodeActivities(Activities):
         restores=True,
         priority=FIRST,
     )
-    async def uncordon_node(self, input: UncordonInput) -> StepResult:
+    async def uncordon_node(self, input: UncordonInput) -> LeftInPlace:
         """Remove this user cluster as a holder of the cordon. The last holder restores the node's schedulability.
 
         The node stays locked until the new member's pod has been restarted: under the next replacement's cordon the pod
         could not start again, and a voter would be missing. A resumed run releases every node that has this user
         cluster as a holder, because the pod may have moved since the earlier run.
+
+        A rollback keeps the cordon while the failed pod's next start could delete its data.
         """
         was_holder = False
 
@@ -170,6 +180,9 @@ class NodeActivities(Activities):
             return uncordon(node, holder, keep_lock=input.keeps_it)
 
         async with fenced(self._tools, input, defer=True) as attempt:
+            keeps_pod_off = input.fence.phase is Phase.ROLLING_BACK and input.target.procedure.cordons_node
+            if keeps_pod_off and (kept := await why_kept_stopped(self._tools, attempt, input.target)):
+                return LeftInPlace.of(*kept.values(), note=[*kept.values()], is_incomplete=True)
             # The member is removed, and its successor does not vote yet. A pod that was created while the edit was
             # reverted would write the old ID to the volume, so that pod is deleted before it can be scheduled.
             if not attempt.namespace_is_gone and attempt.furthest in MISSING_A_VOTER:
@@ -178,7 +191,7 @@ class NodeActivities(Activities):
             _, note = await self._patch(attempt, input.target, change, may_be_gone=True)
             is_continued = input.fence.continues_earlier_run
             others = await self._release_others(attempt, input.target) if is_continued else []
-        return StepResult(note=as_line(note, *others), is_idle=not (was_holder or others))
+        return LeftInPlace(note=as_line(note, *others), is_idle=not (was_holder or others))
 
     @step(
         "let survivors start on {target.node}",
@@ -324,10 +337,21 @@ class NodeActivities(Activities):
         """
         async with fenced(self._tools, input, defer=True) as attempt:
             drain = Drain(self._tools, input, attempt)
-            evicted = await drain.run()
+            evicted = await drain.run(partial(self._note_evictions, attempt))
         spared = f"left with their local data: {', '.join(drain.spared)}" if drain.spared else ""
         note = as_line(f"evicted: {', '.join(evicted) or 'none'}", spared)
         return StepResult(note=note, is_idle=not (evicted or spared))
+
+    async def _note_evictions(self, attempt: Attempt, pods: list[DrainedPod]) -> None:
+        await attempt.take_if_deferred()
+        if attempt.namespace_is_gone:
+            return
+        noted = {(each.namespace, each.name): each for each in attempt.record.evicted}
+        at = now_of(self._tools.cluster) - CLOCK_TOLERANCE
+        for pod in pods:
+            evicted = EvictedPod(namespace=pod.namespace, name=pod.name, workload=pod.workload, at=at)
+            noted.setdefault((pod.namespace, pod.name), evicted)
+        await attempt.write_down(evicted=[*noted.values()])
 
     @step(
         "wait until {target.replica} has terminated",

@@ -14,6 +14,7 @@ from activities import Activities, RecoveryActivities
 from replace_etcd.etcd.outcome import (
     ELECTION_SECONDS,
     START_SECONDS,
+    members_that_left,
     missing_after_recovery,
     missing_after_rollback,
     observe_outcome,
@@ -21,20 +22,23 @@ from replace_etcd.etcd.outcome import (
 from replace_etcd.etcd.survivors import pods_of_survivors
 from replace_etcd.kubernetes.cluster import CONFIG_MAP
 from replace_etcd.kubernetes.edits.flag_copy import release_flag_copy
+from replace_etcd.kubernetes.evicted_pods import evicted_and_down, stopped_and_down, until_back
 from replace_etcd.kubernetes.objects import ConfigMap
 from replace_etcd.models import changed
 from replace_etcd.models.errors import Conflict, LockLost
-from replace_etcd.models.phase import Phase
+from replace_etcd.models.failure import Failure
+from replace_etcd.models.phase import BEFORE_THE_EDIT, Phase
 from replace_etcd.models.record import Record
 from replace_etcd.models.recovery import Action
 from replace_etcd.models.recovery_steps import FencedInput, ReasonInput, RecoveryInput
 from replace_etcd.models.result import EtcdNow, Outcome
-from replace_etcd.models.steps import ClosingInput, StepInput, StepResult
+from replace_etcd.models.steps import ClosingInput, LeftInPlace, StepInput, StepResult
 from replace_etcd.observation.replica import now_of
 from replace_etcd.record import ownership
 from replace_etcd.record.config_map import new_record, record_data
 from replace_etcd.record.events import send_event
 from replace_etcd.record.fence import Attempt, fenced
+from replace_etcd.recovery.clients import clients_down
 from replace_etcd.steps.step import FIRST, step
 from replace_etcd.steps.toolbox import Toolbox
 
@@ -67,12 +71,12 @@ class RecordActivities(Activities):
 
     @step(
         "delete the record of {target.user_cluster}",
-        start_to_close_timeout=timedelta(seconds=90),
+        start_to_close_timeout=timedelta(minutes=3),
         schedule_to_close_timeout=timedelta(minutes=15),
         restores=True,
         priority=FIRST,
     )
-    async def delete_replacement_record(self, input: StepInput) -> StepResult:
+    async def delete_replacement_record(self, input: StepInput) -> LeftInPlace:
         """Delete the record, once no earlier attempt of this run can change anything.
 
         Idempotent: a missing record counts as deleted, and the deletion is conditional on UID and resourceVersion.
@@ -82,18 +86,28 @@ class RecordActivities(Activities):
         """
         # A rollback that knows nothing of an earlier run's changes must not delete the only list of them.
         ownership.must_know_earlier_changes(input)
-        etcd = None
+        target, etcd, left = input.target, None, list[Failure]()
         if input.fence.phase is Phase.ROLLING_BACK:
-            missing_in = partial(missing_after_rollback, pods_of_survivors(input.target))
-            etcd = await observe_outcome(self._survivors, input.target, missing_in, ELECTION_SECONDS)
+            missing_in = partial(missing_after_rollback, pods_of_survivors(target))
+            etcd = await observe_outcome(self._survivors, target, missing_in, ELECTION_SECONDS)
+            left = members_that_left(
+                pods_of_survivors(target) if target.is_removed else target.member_pods, etcd
+            )
         # Read the record only if it is not in `records`, the cache of the records that this worker has written.
         if input.target.user_cluster not in self._tools.records and await _get(self._tools, input) is None:
-            await release_flag_copy(self._tools, input.target)
-            return StepResult(note="there was no record", etcd=etcd)
+            await release_flag_copy(self._tools, target)
+            return LeftInPlace.of(*left, note="there was no record", etcd=etcd)
         config_map, record = await Attempt(self._tools, input).wait_for_turn()
-        await release_flag_copy(self._tools, input.target)
+        left += await until_back(self._tools, target, partial(self._pods_down, input, record))
+        await release_flag_copy(self._tools, target)
         await _delete(self._tools, input, config_map, record, etcd)
-        return StepResult(etcd=etcd)
+        return LeftInPlace.of(*left, etcd=etcd)
+
+    async def _pods_down(self, input: StepInput, record: Record) -> list[Failure]:
+        """Describe the pods that the run has stopped or evicted, and that are not back."""
+        may_be_stopped = input.fence.phase is Phase.ROLLING_BACK and record.furthest not in BEFORE_THE_EDIT
+        stopped = await stopped_and_down(self._tools, input.target) if may_be_stopped else []
+        return [*stopped, *await evicted_and_down(self._tools, record.evicted)]
 
 
 class RecoveryRecordActivities(RecoveryActivities):
@@ -129,14 +143,23 @@ class RecoveryRecordActivities(RecoveryActivities):
         restores=True,
         priority=FIRST,
     )
-    async def delete_recovery_record(self, input: RecoveryInput) -> StepResult:
+    async def delete_recovery_record(self, input: RecoveryInput) -> LeftInPlace:
         """Delete the record, once no earlier attempt can change anything. A missing record counts as deleted."""
         is_verified = input.fence.phase is Phase.RESTORING and input.target.action is Action.RESTORE
         etcd = None if is_verified else await self._observe_outcome(input)
+        target, left = input.target, list[Failure]()
+        is_rollback = input.fence.phase is Phase.ROLLING_BACK
+        if etcd and is_rollback:
+            restarted = target.repair.down if target.repair and not target.addition else []
+            left = members_that_left([*target.served, *restarted], etcd)
         if await _get(self._tools, input) is None:
-            return StepResult(note="there was no record", etcd=etcd)
-        await _delete(self._tools, input, *await Attempt(self._tools, input).wait_for_turn(), etcd)
-        return StepResult(etcd=etcd)
+            return LeftInPlace.of(*left, note="there was no record", etcd=etcd)
+        config_map, record = await Attempt(self._tools, input).wait_for_turn()
+        # No client can become Ready while etcd has no quorum.
+        if is_rollback and record.furthest is Phase.STOPPING and etcd and etcd.tolerance >= 0:
+            left += await until_back(self._tools, target, partial(clients_down, self._tools, target.clients))
+        await _delete(self._tools, input, config_map, record, etcd)
+        return LeftInPlace.of(*left, etcd=etcd)
 
     async def _observe_outcome(self, input: RecoveryInput) -> EtcdNow:
         """Return etcd's health, after a limited wait for the members that have to serve by now.
@@ -195,7 +218,7 @@ async def _find_or_take_over(tools: Toolbox, input: FencedInput, wanted: Record)
     # The new record inherits the progress, such as the `furthest` phase reached. The undo of an unfinished restore
     # inherits nothing, because it has yet to switch the volumes back to their old data.
     is_undo = record.action is not wanted.action
-    lasting = {"furthest", "backup", "new_member_id", "learners"}
+    lasting = {"furthest", "backup", "new_member_id", "learners", "stop_effects", "evicted"}
     kept = {} if is_undo else record.model_dump(include=lasting)
     inherited = Record.model_validate(wanted.model_dump() | kept)
     await tools.cluster.replace(CONFIG_MAP, config_map.with_fields({"data": record_data(tools, inherited)}))

@@ -211,11 +211,14 @@ class RestoreInterruptedReplacement:
         settled = await self._settle_removal(taken)
         if not settled.may_be_sent:
             await compensations.roll_back()
-            return [ended, before, steps.journal.restoration]
-        removed = settled.is_removed
-        stays = taken.target.what_stays(taken.furthest, removed=removed)
-        more = await compensations.leave_safe_state(removed=removed)
-        statements: list[Statement] = [ended, before, *stays, "the next start continues from there", more]
+            statements: list[Statement] = [ended, before, steps.journal.restoration]
+            if not steps.is_rollback_incomplete:
+                return statements
+        else:
+            removed = settled.is_removed
+            stays = taken.target.what_stays(taken.furthest, removed=removed)
+            more = await compensations.leave_safe_state(removed=removed)
+            statements = [ended, before, *stays, "the next start continues from there", more]
         await steps.run_compensation(
             Record.close_replacement_record, outcome=Outcome.INTERRUPTED, **reason_fields(*statements)
         )

@@ -6,6 +6,7 @@ from collections.abc import Callable, Sequence
 
 from replace_etcd.etcd.quorum import quorum
 from replace_etcd.etcd.survivors import Survivors
+from replace_etcd.models.failure import Failure
 from replace_etcd.models.recovery import Action, RecoveryTarget, Target
 from replace_etcd.models.result import EtcdNow
 from replace_etcd.steps.step import report_progress
@@ -31,6 +32,15 @@ def missing_after_recovery(target: RecoveryTarget, etcd: EtcdNow) -> list[str]:
     lacks_quorum = etcd.healthy + len(etcd.unasked) < quorum(etcd.voters)
     restarted = [pod for pod in target.member_pods if target.repair and pod in target.repair.served]
     return missing_after_rollback(target.member_pods if is_promised and lacks_quorum else restarted, etcd)
+
+
+def members_that_left(were_listed: Sequence[str], etcd: EtcdNow) -> list[Failure]:
+    """Describe each of these pods for which etcd no longer lists a member."""
+    return [
+        Failure(cause=f"etcd no longer lists the member of {pod}")
+        for pod in etcd.departed
+        if pod in were_listed
+    ]
 
 
 async def observe_outcome(

@@ -19,13 +19,14 @@ from replace_etcd.etcd.etcdctl import (
     NOBODY,
     Alarm,
     MemberStatus,
+    belongs_to,
     parse_alarms,
     parse_members,
 )
 from replace_etcd.etcd.health import read_statuses, unplanned_members
 from replace_etcd.etcd.serving import read_serving
 from replace_etcd.kubernetes.objects import Pod
-from replace_etcd.models import writes
+from replace_etcd.models import changed, writes
 from replace_etcd.models.errors import (
     CommandFailed,
     NotSent,
@@ -97,7 +98,11 @@ class Survivors(EtcdClient):
             verdict = writes.by_errors(error for each in serving.statuses.values() for error in each.errors)
         else:
             verdict = writes.WITHOUT_QUORUM if etcd.tolerance + len(unasked) < 0 else writes.UNKNOWN
-        return etcd.model_copy(update={"writes": verdict})
+        is_short = 0 < len(serving.listed) < len(target.member_pods)
+        departed = [
+            pod for pod in failed if is_short and not any(belongs_to(each, pod) for each in serving.listed)
+        ]
+        return changed(etcd, writes=verdict, departed=departed, has_unread_list=not serving.listed)
 
     async def may_serve(self, place: Place, pod: Pod) -> bool:
         """Whether the pod's member may be serving: it answers or denies, is Ready, or runs and cannot be queried.

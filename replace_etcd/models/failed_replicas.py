@@ -31,7 +31,7 @@ from replace_etcd.models.request import (
     ReplacementRequest,
     WithPdbMode,
 )
-from replace_etcd.models.result import Outcome, ReplacementResult, Step
+from replace_etcd.models.result import ROLLED_BACK, Outcome, ReplacementResult, Step
 from replace_etcd.models.steps import LONG_AGO, StepResult
 from replace_etcd.models.target import IfSet, ReplacementTarget
 
@@ -150,9 +150,7 @@ class FailedReplica(Message):
         self.ended_at = at
         self.explain(reason)
         news = f"{self.replica or 'the member'} has recovered, and needs no replacement"
-        self.good_news = _truncated(
-            as_line(news, in_short(Restoration("everything is restored", left)) if left else "")
-        )
+        self.good_news = _truncated(as_line(news, in_short(Restoration(ROLLED_BACK, left)) if left else ""))
 
     def explain(self, reason: Statement | Quotation = "", *more: Statement) -> None:
         """Store the reason, truncated to `LONGEST_REASON` characters."""

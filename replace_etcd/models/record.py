@@ -5,11 +5,12 @@ Besides the lock and the state of the fence, the record has the instructions for
 
 import json
 from datetime import datetime, timedelta
+from enum import StrEnum
 from typing import Self
 
 from pydantic import Field, ValidationError
 
-from replace_etcd.models import Successor, kinds
+from replace_etcd.models import Message, Successor, kinds
 from replace_etcd.models.ending import Quotation
 from replace_etcd.models.errors import UnknownRecord
 from replace_etcd.models.internal import Excerpt, Internal
@@ -32,6 +33,26 @@ NAMESPACE_ID = "namespace "
 def may_be_same_temporal(one: str, other: str) -> bool:
     """Whether two ids may identify the same Temporal cluster: they are equal, or only one is a namespace's id."""
     return one == other or one.startswith(NAMESPACE_ID) != other.startswith(NAMESPACE_ID)
+
+
+class StopEffect(StrEnum):
+    """What the stop of a failed member's pod has set off."""
+
+    HOOK = "hook"
+    """A preStop hook that is not known to be harmless."""
+    START_SCRIPT = "start_script"
+    """The next pod runs a start script, which would not have run without the stop."""
+    SCRIPT_ON_UNPROVED_DATA = "script_on_unproved_data"
+    """The same, on data that the survivors are not proved to have."""
+
+
+class EvictedPod(Message):
+    """A Ready pod that the drain has set out to evict, at that time by the API server's clock."""
+
+    namespace: str
+    name: str
+    workload: str = ""
+    at: datetime
 
 
 class Record(Successor):
@@ -72,6 +93,10 @@ class Record(Successor):
     None if that is not known: the record was created again, or an earlier release has written it."""
     histories_to_keep: IfSet[list[str]] = []
     """The IDs of the members whose data the run sets aside. Only releases up to 0.9.0 write and use this."""
+    stop_effects: IfSet[dict[str, StopEffect]] = {}
+    """By replica. Written before the stop, so that every rollback knows whether the pod may start again."""
+    evicted: IfSet[list[EvictedPod]] = []
+    """Written before the drain, so that the run's last step can observe whether these pods are back."""
     interrupted_workflow_id: str = ""
     interrupted_run_id: str = ""
     """Set if the janitor has the record: the interrupted run, by which people and the audit know the replacement."""

@@ -6,7 +6,7 @@ No I/O. What releases up to 0.4.0 have stored lacks the internal fields, so `sto
 from replace_etcd.models import stored_news
 from replace_etcd.models.etcd_diagnosis import Cure
 from replace_etcd.models.plan import Check, Plan
-from replace_etcd.models.result import Outcome, ReplacementResult, Step
+from replace_etcd.models.result import Outcome, ReplacementResult, Step, achieved_by_rollback
 
 
 def is_good_news(check: Check) -> bool:
@@ -41,5 +41,7 @@ def news_of_result(result: ReplacementResult) -> str:
     news = next(filter(None, map(news_of_step, result.steps)), "")
     if not news and result.plan and needs_no_replacement(result.plan):
         news = f"{result.replica or 'the member'} has recovered by itself"
-    restored = "these changes stay:" if result.left else "everything is restored"
+    restored = (
+        "these changes stay:" if result.left else achieved_by_rollback(result.etcd, is_anything_left=False)
+    )
     return news and f"{news}, so nothing was replaced; {restored}"

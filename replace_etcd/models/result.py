@@ -95,6 +95,9 @@ class Step(Message):
         return self.summary if is_check else usual
 
 
+ROLLED_BACK = "the changes of this run are rolled back"
+
+
 class EtcdNow(Message):
     """The health of an etcd at the moment at which a run holds or ends."""
 
@@ -110,6 +113,10 @@ class EtcdNow(Message):
     """Why the failed members are down, with the next step of `diagnose`; only from a step that has diagnosed them."""
     writes: Internal[str] = Field(default="", alias="typed_writes")
     """Whether etcd takes writes, in the words of `models/writes.py`. Empty in releases up to 0.7.0."""
+    departed: Internal[list[str]] = Field(default=[], alias="typed_departed")
+    """The pods for which etcd lists no voter."""
+    has_unread_list: Internal[bool] = Field(default=False, alias="typed_has_unread_list")
+    """Whether the member list could not be read, so that `departed` is not known."""
 
     @property
     def tolerance(self) -> int:
@@ -128,6 +135,14 @@ class EtcdNow(Message):
             f"{self.tolerance} more may fail" if self.tolerance else "one more failure would lose the quorum"
         )
         return f"{state}; {margin}"
+
+
+def achieved_by_rollback(etcd: EtcdNow | None, *, is_anything_left: bool) -> str:
+    """Say that everything is restored only if etcd was observed to serve as before, and nothing is left."""
+    is_observed = etcd is not None and not (etcd.unasked or etcd.has_unread_list)
+    if etcd and is_observed and etcd.tolerance >= 0 and not (etcd.missing or is_anything_left):
+        return "everything is restored"
+    return ROLLED_BACK
 
 
 class ReplacementResult(Shown):

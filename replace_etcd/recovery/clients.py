@@ -6,6 +6,7 @@ watches would not match the restored data. The search reads only manifests, so i
 
 import json
 import re
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 from http import HTTPStatus
 
@@ -25,7 +26,9 @@ from replace_etcd.kubernetes.pods.new_pod import required_keys
 from replace_etcd.kubernetes.shapes.hosted_etcd import is_evident
 from replace_etcd.kubernetes.shapes.known_shapes import recognise
 from replace_etcd.models.errors import ClusterError, Forbidden
+from replace_etcd.models.failure import Failure
 from replace_etcd.models.recovery import Client
+from replace_etcd.steps.toolbox import Toolbox
 
 SCALABLE: dict[str, Kind[Workload]] = {kind.kind: kind for kind in (DEPLOYMENT, STATEFUL_SET)}
 
@@ -130,3 +133,13 @@ async def _text_of_config_maps(
         except Forbidden:
             cache[name] = ConfigMap()
     return "\n".join(text for name in names for text in cache[name].data.values())
+
+
+async def clients_down(tools: Toolbox, clients: Sequence[Client]) -> list[Failure]:
+    """Describe each client that has fewer Ready pods than replicas. One that no controller has seen never had pods."""
+    down = []
+    for client in clients:
+        found = await tools.cluster.get(SCALABLE[client.kind], client.name, client.namespace)
+        if found and found.observed_generation and found.ready_replicas < found.replicas:
+            down.append(Failure(cause=f"{client} has {found.ready_replicas} of {found.replicas} pods Ready"))
+    return down

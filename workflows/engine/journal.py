@@ -12,7 +12,7 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.failure import Failure
     from replace_etcd.models.kept_data import KeptDirectory
     from replace_etcd.models.phase import Phase
-    from replace_etcd.models.result import EtcdNow, Step
+    from replace_etcd.models.result import EtcdNow, Step, achieved_by_rollback
     from replace_etcd.models.steps import LeftInPlace, StepResult
     from replace_etcd.models.stored_failures import failure_in
 
@@ -42,10 +42,10 @@ class Journal:
 
     @property
     def restoration(self) -> Restoration:
-        """The closing statement of a rollback. It claims less if etcd lacks its quorum or an expected member."""
-        if self.etcd and (self.etcd.tolerance < 0 or self.etcd.missing):
-            return Restoration("the changes of this run are rolled back", self.leftovers)
-        return Restoration("everything is restored", self.leftovers)
+        """The closing statement of a rollback."""
+        return Restoration(
+            achieved_by_rollback(self.etcd, is_anything_left=bool(self.leftovers)), self.leftovers
+        )
 
     @contextmanager
     def running(self, name: str) -> Iterator[None]:

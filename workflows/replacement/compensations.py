@@ -31,8 +31,12 @@ LIMIT_BEFORE_A_HOLD = timedelta(seconds=300)
 
 @saga.compensation(undoes=[Record.claim_replacement_record])
 async def delete_replacement_record(steps: Steps) -> None:
-    """Release the lock. This comes last, because every other compensation needs the record."""
-    await steps.run_compensation(Record.delete_replacement_record)
+    """Release the lock. This comes last, because every other compensation needs the record.
+
+    If the failed pod stays stopped, the record stays for the run that finishes the replacement.
+    """
+    if not steps.is_rollback_incomplete:
+        await steps.run_compensation(Record.delete_replacement_record)
 
 
 @saga.compensation(undoes=[Node.take_node, Node.cordon_node, DeadNode.taint_dead_node])

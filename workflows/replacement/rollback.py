@@ -76,7 +76,7 @@ class Rollback(Holds):
         return steps.can_roll_back
 
     async def roll_back(self, error: Stopped | StepFailed) -> NoReturn:
-        """Revert every change, and end the workflow as rolled back or cancelled."""
+        """Revert every change, and end as rolled back or cancelled; as incomplete if the failed pod stays stopped."""
         stopped = isinstance(error, Stopped) or self._steps.stop_requested
         if isinstance(error, StepFailed) and error.lost_lock:
             # The claim is the first change, so a run that could not claim the record has changed nothing.
@@ -87,6 +87,9 @@ class Rollback(Holds):
             await self._roll_back_all_changes(error.failure)
         except StepFailed as lost:
             self._report.fail(Outcome.LEFT_INCOMPLETE, lost.failure, GIVES_UP)
+        if self._steps.is_rollback_incomplete:
+            cause = Failure(cause=f"stopped{self._questions.stopped_by}") if stopped else error.failure
+            await self._give_up(cause, [self._steps.journal.restoration])
         if stopped:
             await self._report.end_as_cancelled(self._steps.journal.restoration)
         self._report.fail(Outcome.ROLLED_BACK, error.failure, self._steps.journal.restoration)

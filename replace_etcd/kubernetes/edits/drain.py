@@ -104,7 +104,7 @@ async def drain_verdicts(
                 evict=evict,
                 reason=reason,
                 runs_worker=is_worker,
-                workload=_workload_of(pod),
+                workload=workload_of(pod),
                 has_ended=pod.has_ended,
             )
         )
@@ -126,8 +126,8 @@ class Drain:
         """The pods that stay because of their data."""
         self._remaining: dict[str, str] = {}  # the pods that are not gone yet, and what each waits for
 
-    async def run(self) -> list[str]:
-        """Evict the pods and wait until each is gone; return their names.
+    async def run(self, announce: Callable[[list[DrainedPod]], Awaitable[None]] | None = None) -> list[str]:
+        """Evict the pods and wait until each is gone; return their names. `announce` first gets those that are Ready.
 
         As in kubectl, the pods are listed only once: a pod that tolerates the cordon and returns to the node is not
         evicted again. A workload that has come since the approval ends the drain before its first eviction.
@@ -148,6 +148,8 @@ class Drain:
             raise DrainBlocked(Failure.of(*forbidden))
         evicted = [row for row in rows if row.evict]
         self.spared = [_name(row) for row in rows if row.stays_for_data]
+        if announce and (ready := [row for row in evicted if self._listed[row.uid].is_ready]):
+            await announce(ready)
         self._total = len(evicted)
         self._remaining = {_name(row): "to be evicted" for row in evicted}
         self._report()
@@ -247,7 +249,7 @@ def _traits(pod: Pod) -> set[tuple[str, str, str]]:
     return {(pod.namespace, kind, name) for kind, name in traits}
 
 
-def _workload_of(pod: Pod) -> str:
+def workload_of(pod: Pod) -> str:
     """Return `Kind/name` of the pod's workload; empty for a StatefulSet, whose pods are not interchangeable."""
     controller = _controller_of(pod)
     return "/".join(controller) if controller and controller[0] != "StatefulSet" else ""

@@ -23,9 +23,10 @@ class Workload(Resource):
     """A Deployment, a DaemonSet or a StatefulSet."""
 
     replicas = number("spec.replicas", 1)
+    observed_generation = number("status.observedGeneration")
+    ready_replicas = number("status.readyReplicas")
     selector = one(LabelSelector, "spec.selector")
     template = one(PodTemplate, "spec.template")
-    observed_generation = number("status.observedGeneration")
 
 
 class CronJob(Workload):

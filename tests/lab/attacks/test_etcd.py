@@ -187,7 +187,7 @@ async def test_member_that_recovers_after_a_lost_removal_is_rolled_back_on_reque
         left = "; ".join(back.left)
         assert left.startswith("kube-etcd-1 runs with --initial-cluster-state=existing and is not restarted")
         assert left.endswith("updateStrategy stays OnDelete, because a rollout would restart kube-etcd-1")
-        assert back.reason.endswith(f"everything is restored, but: {left}")
+        assert back.reason.endswith(f"the changes of this run are rolled back, but: {left}")
 
 
 async def _all_serve(product: ProductHarness) -> bool:

@@ -29,7 +29,9 @@ async def test_before_the_switch_everything_is_put_back(scripted):
     terminated(scripted.script, Phase.STOPPING, Phase.STOPPING)
     record = await restored(scripted)
     assert scripted.script.calls == [FIND, *ROLLBACK]
-    assert record.reason.endswith("while stopping; everything is restored; the quorum is not recovered")
+    assert record.reason.endswith(
+        "while stopping; the changes of this run are rolled back; the quorum is not recovered"
+    )
     (notice,) = scripted.script.notices
     assert (notice.event, notice.action, notice.reason) == (Outcome.INTERRUPTED, "restore", record.reason)
 

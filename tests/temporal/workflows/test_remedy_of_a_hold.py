@@ -149,6 +149,12 @@ async def test_remedy_for_what_a_rollback_leaves_is_left_to_do(scripted, is_type
     scripted.script.answers["restore_flag_and_strategy"] = result
     scripted.script.fail("cordon_node")
     _, ended = await scripted.failure(await scripted.start())
-    assert (ended.left, ended.reason.endswith(f"everything is restored, but: {left}")) == ([str(left)], True)
-    assert ended.situation.stays == ["everything is restored, but:", "left in place: the strategy stays"]
+    assert (ended.left, ended.reason.endswith(f"the changes of this run are rolled back, but: {left}")) == (
+        [str(left)],
+        True,
+    )
+    assert ended.situation.stays == [
+        "the changes of this run are rolled back, but:",
+        "left in place: the strategy stays",
+    ]
     assert ended.situation.remedy[0] == remedy

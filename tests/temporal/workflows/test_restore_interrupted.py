@@ -28,7 +28,9 @@ async def test_janitor_rolls_back_before_the_removal(scripted: ScriptedWorker) -
     assert scripted.script.calls == [FIND, TAKE, *ROLL_BACK_ORDER]
     assert (record.outcome, record.verdict) == (Outcome.INTERRUPTED, JanitorAction.INTERRUPTED)
     assert record.restored == list(ROLL_BACK_ORDER)
-    assert record.reason.endswith("was ended from outside while draining; everything is restored")
+    assert record.reason.endswith(
+        "was ended from outside while draining; the changes of this run are rolled back"
+    )
     assert scripted.script.inputs["restore_pod_disruption_budget"]["backup"] == BACKUP.model_dump(mode="json")
 
 

@@ -56,7 +56,7 @@ async def test_only_the_planned_members_are_stopped(scripted, script, change, st
 @pytest.mark.parametrize(
     ("change", "step", "restart", "words"),
     [
-        (STOPS_ALL, "stop_members", [], "everything is restored"),
+        (STOPS_ALL, "stop_members", [], "the changes of this run are rolled back"),
         (STOPS_ALL, "set_root_password", [], "root may have the new password already"),
         (
             STOPS_NONE,

@@ -204,7 +204,10 @@ def test_rollback_for_a_recovered_member_is_good_news():
     steps = [step(error="member kube-etcd-1 (b1) answers again")]
     lines = shown(print_steps, steps) + shown(print_ending, ending(Outcome.ROLLED_BACK, "why", steps=steps))
     assert lines[0].startswith("done")
-    assert lines[1] == "kube-etcd-1 has recovered by itself, so nothing was replaced; everything is restored"
+    assert (
+        lines[1]
+        == "kube-etcd-1 has recovered by itself, so nothing was replaced; the changes of this run are rolled back"
+    )
 
 
 @pytest.mark.parametrize(

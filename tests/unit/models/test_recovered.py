@@ -28,7 +28,8 @@ def test_replica_among_many_names_the_changes_that_are_left():
     row = FailedReplica(user_cluster="a", stateful_set="etcd", replica="etcd-1")
     row.recover("in other words", NOW, [Failure(cause="node-1 stays cordoned")])
     assert news_of_step(row.as_step()) == (
-        "etcd-1 has recovered, and needs no replacement; everything is restored, but: node-1 stays cordoned"
+        "etcd-1 has recovered, and needs no replacement;"
+        " the changes of this run are rolled back, but: node-1 stays cordoned"
     )
 
 

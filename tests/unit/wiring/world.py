@@ -148,7 +148,7 @@ class World:
         self.guards = set()
         """The guards that were called, each with the file and the name of the calling function."""
         self.refusing = {}
-        self.error = None
+        self.error = self.result = None
         self._calls = []
 
     @property
@@ -196,7 +196,8 @@ class World:
             name = getattr(error, "type_name", None) or error.type
             self.lines.append(f"raises {name}: {brief(getattr(error, 'message', None) or str(error))}")
         else:
-            self.lines.append(f"returns {brief(step.result(), self.target)}")
+            self.result = step.result()
+            self.lines.append(f"returns {brief(self.result, self.target)}")
         self.lines = [*self.lines]
         self._note = lambda _: None
 

@@ -1,11 +1,12 @@
 """The cases of the steps of a recovery in `activities/record.py` and `activities/janitor.py`."""
 
+from replace_etcd.kubernetes.cluster import DEPLOYMENT
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.result import Outcome
 from replace_etcd.temporal.runs import Chain
-from tests.unit.wiring.situations.cluster import ALL_DOWN, FIRST, HEALTHY
+from tests.unit.wiring.situations.cluster import ALL_DOWN, FIRST, HEALTHY, LAST
 from tests.unit.wiring.situations.recovery import TARGET, during, undo
-from tests.unit.wiring.world import answers, cases, fence, inputs, no_record, record, run_is
+from tests.unit.wiring.world import answers, cases, fence, inputs, no_record, put, record, run_is
 
 CASES = [
     *cases(
@@ -41,6 +42,15 @@ CASES = [
         also={
             "after an undo": [undo],
             "in a rollback": [fence(phase=Phase.ROLLING_BACK)],
+            "a stopped client is not back": [
+                fence(phase=Phase.ROLLING_BACK),
+                record(furthest=Phase.STOPPING),
+                put(DEPLOYMENT, "api", status={"observedGeneration": 1, "readyReplicas": 1}),
+            ],
+            "a member has left": [
+                fence(phase=Phase.ROLLING_BACK),
+                answers(observe_outcome=HEALTHY.model_copy(update={"departed": [LAST]})),
+            ],
             "it is gone": [no_record],
         },
     ),

@@ -5,7 +5,7 @@ from replace_etcd.models.janitor import JanitorAction, RecordsFound, RecoveryTak
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.recovery import Procedure
 from replace_etcd.models.repair import Repair
-from replace_etcd.models.steps import Deletion, RemovalSettled
+from replace_etcd.models.steps import Deletion, LeftInPlace, RemovalSettled
 from tests.support.scripted.script import BACKUP, TARGET
 from tests.unit.wiring.in_memory_temporal import Fails, meanwhile, request, results
 from tests.unit.wiring.runs import cases
@@ -56,6 +56,9 @@ CASES = cases(
                 Phase.DRAINING,
                 of=changed(TARGET, in_place=True, learner_pod_comes_first=True, trial_claim="next"),
             )
+        ],
+        "the rollback keeps the cordon": [
+            results(uncordon_node=LeftInPlace.of("a hook has removed it", is_incomplete=True))
         ],
         "a removal may be sent": [janitor(Phase.REMOVING)],
         "a removal is lost": [
