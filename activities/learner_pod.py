@@ -21,7 +21,7 @@ from replace_etcd.kubernetes.edits.stateful_set import read_stateful_set
 from replace_etcd.kubernetes.edits.stopped_pod import is_kept_stopped
 from replace_etcd.kubernetes.objects import NotFound, Pod, StatefulSet
 from replace_etcd.kubernetes.pods import gate, gated_pod, lifecycle
-from replace_etcd.kubernetes.pods.learner_pod import learner_pod_name
+from replace_etcd.kubernetes.pods.learner_pod import is_outdated, learner_pod_name
 from replace_etcd.kubernetes.pods.new_pod import as_admitted
 from replace_etcd.kubernetes.pods.rehearsal_pod import rehearsal_pod_name
 from replace_etcd.kubernetes.pods.utility_pod import utility_pod_name
@@ -64,7 +64,7 @@ class LearnerPodActivities(Activities):
     async def create_learner_pod(self, input: StepInput) -> UtilityPodReady:
         """Rehearse a start script, create the Pod, wait until only the gate stops its etcd, and test the wipe.
 
-        Idempotent: the Pod has a fixed name and this run's label, so a retry adopts a Pod that has not been used.
+        Idempotent: the Pod has a fixed name and this run's label, so a retry adopts an unused Pod of the same template.
         """
         target = input.target
         cluster = self._tools.cluster
@@ -79,6 +79,9 @@ class LearnerPodActivities(Activities):
                 raise error(f"somebody has let pod {target.replica} start again")
             own = await Learner(self._tools, attempt, target, target.replica).own_pod(stateful_set)
             admitted = await as_admitted(cluster, own)  # while a quota has room for the dry run
+            if pod and is_outdated(pod, own):
+                await lifecycle.delete(self._tools, attempt, pod, grace=1)
+                pod = None
             if pod is None:
                 wrapper = await self._rehearse(attempt, input, stateful_set, own, stopped)
                 pod = await self._create(attempt, input, own, stopped, wrapper)

@@ -15,7 +15,7 @@ from replace_etcd.kubernetes.edits.patches import ChangePermit, guarded_patch
 from replace_etcd.kubernetes.objects import NotFound, Pod, StatefulSet
 from replace_etcd.kubernetes.pods import gate, gated_pod, lifecycle
 from replace_etcd.kubernetes.pods.joining_config_file import has_fixed_members
-from replace_etcd.kubernetes.pods.learner_pod import learner_pod, learner_pod_name
+from replace_etcd.kubernetes.pods.learner_pod import is_outdated, learner_pod, learner_pod_name
 from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.kubernetes.pods.utility_pod import CONTAINER
 from replace_etcd.kubernetes.pods.wrapper import WAIT_FOR_SCRIPT, has_wrapper
@@ -69,6 +69,18 @@ class Learner:
             self.tools.cluster, namespace, [own], container, first_pod=self.replica
         )
         return with_visible_config_file(own, container, config_maps)
+
+    async def delete_failed_attempt(self, own: Pod, new: Member) -> None:
+        """Delete a Pod from an earlier template, or whose etcd has crashed, unless its member is a voter that has run.
+
+        A person may have corrected the template or a ConfigMap, and the kubelet's back-off may last for minutes.
+        """
+        pod = await self.find()
+        if pod is None or (new.started and not new.learner):
+            return
+        etcd = pod.container(self.target.container)
+        if is_outdated(pod, own) or (etcd.restarts and not etcd.is_running):
+            await self.delete()
 
     async def start(self, own: Pod, new: Member, members: list[Member], *, has_scripts: bool) -> str:
         """Open the gate of the learner Pod, or create the Pod; return the name of the pod that runs the `new` member.

@@ -37,10 +37,16 @@ def becomes_voter(
         meter.done = received
         return str(meter.read())
 
+    is_first_poll = True
+
     async def votes(progress: Progress) -> bool:
+        nonlocal is_first_poll
         new = await find()
         members, _ = await gather(new.members_by_any(), publish_all_pods(tools, learner.permit, target))
         listed = find_member(members, new.id)
+        if is_first_poll:  # a Pod that has failed by now is that of an attempt before a hold
+            await learner.delete_failed_attempt(own, listed)
+            is_first_poll = False
         pod = await learner.start(own, listed, members, has_scripts=has_scripts)
         progress.see(listed.started)
         if not await learner.serves(pod):

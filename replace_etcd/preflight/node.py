@@ -8,6 +8,7 @@ from replace_etcd.kubernetes.placement.nodes import deleted_node
 from replace_etcd.kubernetes.placement.scheduling import volume_fits
 from replace_etcd.kubernetes.pods.learner_pod import learner_pod_name
 from replace_etcd.kubernetes.pods.places import has_foreign_cordon
+from replace_etcd.kubernetes.pods.rehearsal_pod import rehearsal_pod_name
 from replace_etcd.kubernetes.pods.trial_pod import is_trial
 from replace_etcd.kubernetes.pods.utility_pod import RUN_LABEL
 from replace_etcd.kubernetes.shapes.data_directory import (
@@ -83,8 +84,8 @@ def refuse_missing_claim(
 def check_alone_on_claim(
     manifest: Manifest, replica: str, claim: str, pods: list[Pod], utility: str
 ) -> Check:
-    """Refuse if a pod other than the failed pod, the utility Pod or a trial Pod mounts the claim."""
-    expected = (replica, learner_pod_name(replica), utility)
+    """Refuse if a pod other than the failed pod or a Pod of a run mounts the claim."""
+    expected = (replica, learner_pod_name(replica), rehearsal_pod_name(replica), utility)
     users = [pod for pod in pods if claim in pod.claim_names and not is_trial(pod)]
     others = [pod.name for pod in users if pod.name not in expected]
     evidence = f"{', '.join(others)} mount {claim}" if others else f"only {replica} mounts {claim}"

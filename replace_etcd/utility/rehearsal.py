@@ -1,4 +1,4 @@
-"""Runs the member's start script on an empty directory before the removal, to see how it would start etcd.
+"""Runs the member's start script without etcd's data before the removal, to see how it would start etcd.
 
 The wrapper (`kubernetes/pods/wrapper.py`) stands in for etcd and only writes down its options.
 """
@@ -87,7 +87,7 @@ class Rehearsal:
 
     async def _run(self, manifest: Pod) -> None:
         target = self.target
-        report_progress(f"rehearsing the start script of {target.replica} on an empty directory")
+        report_progress(f"rehearsing the start script of {target.replica} without etcd's data")
         await self._delete_pod()
         pod = await lifecycle.create(self.tools, self.attempt, manifest)
         try:
@@ -101,7 +101,7 @@ class Rehearsal:
             raise
         await self._delete_pod()
         if differences:
-            wrong = f"on an empty volume, the start script of {target.replica} would start another etcd"
+            wrong = f"without etcd's data, the start script of {target.replica} would start another etcd"
             raise self._not_started(Failure.of(*differences).prefixed(wrong))
 
     async def _until_etcd_is_called(self, pod: Pod) -> tuple[Pod, RehearsedStart]:
@@ -145,7 +145,7 @@ class Rehearsal:
             failure = Failure.of(*changes, "nobody else may change the members during the replacement")
             remedy = Remedy.of("take that command out until the end of the replacement", why=KEEP_SURVIVORS)
             raise final_error(
-                self.target, failure.prefixed("on an empty volume").with_remedies(remedy.then_start_again())
+                self.target, failure.prefixed("without etcd's data").with_remedies(remedy.then_start_again())
             )
 
     async def _has_data(self, pod: Pod, start: RehearsedStart) -> bool:
@@ -172,12 +172,12 @@ class Rehearsal:
             log = await self.tools.cluster.read_log(pod.namespace, pod.name, target.container, lines=3)
         ending = f"its log ends with {quoted(log)}" if log.strip() else ""
         return self._not_started(
-            Failure.of(f"on an empty volume, the start script of {target.replica} {what}", ending)
+            Failure.of(f"without etcd's data, the start script of {target.replica} {what}", ending)
         )
 
     def _not_started(self, failure: Failure) -> ReplacementError:
         remedy = Remedy.of(
-            f"change the script so that it starts etcd as member {self.target.member_name} on an empty volume",
+            f"change the script so that it starts etcd as member {self.target.member_name} without etcd's data",
             why=KEEP_SURVIVORS,
         )
         target = self.input.target

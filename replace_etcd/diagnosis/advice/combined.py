@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from dataclasses import replace
 
-from replace_etcd.diagnosis.advice.outside_template import remedy_outside_template
+from replace_etcd.diagnosis.advice.outside_template import remedy_outside_template, remedy_to_stop_rollouts
 from replace_etcd.diagnosis.changes.memory import MAY_BE_REFUSED
 from replace_etcd.diagnosis.changes.of_template import Change, Templates, change_for
 from replace_etcd.diagnosis.changes.owners import before_an_edit
@@ -164,15 +164,12 @@ def remedy_to_change(stateful_set: StatefulSet, change: Change, member: MemberEv
 
 def remedy_to_change_by_hand(stateful_set: StatefulSet, change: Change) -> Remedy:
     """Return the remedy for a change that only a person can make. Its command keeps a rollout from starting."""
-    namespace, name = stateful_set.namespace, stateful_set.name
     reasons = [change.why, IN_THE_SOURCE if healers_of(stateful_set) else ""]
     editor = kubectl.editor(stateful_set)
-    if not (halt := halting(stateful_set)):
+    if not (remedy := remedy_to_stop_rollouts(stateful_set)):
         return Remedy.of(change.action, editor).because(*reasons).then(DIAGNOSE_AGAIN)
     if helm_release_of(stateful_set):
         reasons.append("an upgrade with Helm has to set updateStrategy.type=OnDelete, too")
-    stop = kubectl.patch(namespace, "statefulset", name, halt)
-    remedy = Remedy.of("stop rollouts, so that your edit of the pod template restarts no pod", stop)
     return remedy.because(*reasons).then([change.action, ", with ", editor]).then(DIAGNOSE_AGAIN)
 
 

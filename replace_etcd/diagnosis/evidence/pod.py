@@ -41,6 +41,8 @@ class Mark(Flag):
     """The cause may lie in a Secret or a ConfigMap, so the diagnosis says what has changed."""
     ON_ANY_VOLUME = auto()
     """The pod would have the cause on a new volume, too, so neither a move nor a restore is offered."""
+    MAY_EDIT = auto()
+    """The remedy may lead a person to edit the pod template, which starts a rollout."""
 
 
 class TableEntry(Protocol):

@@ -25,6 +25,8 @@ from replace_etcd.models.recovery import Target
 from replace_etcd.settings import Settings
 
 LABEL = "replace-etcd/learner"
+MADE_FROM = "replace-etcd/revision"
+"""The annotation with the revision of the pod template from which the Pod was made."""
 OWN_NAME = '"fieldPath": "metadata.name"'
 MEMBERS_NAME = '''"fieldPath": "metadata.labels['statefulset.kubernetes.io/pod-name']"'''
 REVISION = "controller-revision-hash"
@@ -112,7 +114,7 @@ def copy_of_member(
         settings,
         spec,
         labels=labels | {LABEL: name},
-        annotations=annotations,
+        annotations=annotations | {MADE_FROM: own.labels[REVISION]},
         ownerReferences=[owner_reference(POD, name, stopped.uid)],
     )
 
@@ -120,6 +122,11 @@ def copy_of_member(
 def has_same_template(own: Pod, stopped: Pod) -> bool:
     """Whether the stopped pod was made from the template of the member's next pod."""
     return stopped.revision == own.labels[REVISION]
+
+
+def is_outdated(learner: Pod, own: Pod) -> bool:
+    """Whether the pod template has changed since the learner Pod was made; False if that Pod does not say."""
+    return learner.annotations.get(MADE_FROM) not in (None, own.labels[REVISION])
 
 
 def _skipping_scripts(etcd: Container, member_id: str) -> Container:

@@ -1,7 +1,8 @@
 """The manifest of the Pod that rehearses a member's start script, without a real start; no I/O.
 
-It is the learner Pod with an emptyDir in the place of the member's volume. The wrapper lets the script change no member
-and no key, and writes down the options that the script gives to etcd.
+It is the learner Pod with an emptyDir in the place of the member's volume, which gets a copy of the volume's other
+files. The wrapper lets the script change no member and no key, and writes down the options that the script gives to
+etcd.
 """
 
 import json
@@ -11,6 +12,7 @@ from urllib.parse import urlsplit
 from replace_etcd.kubernetes.objects import Object, Pod, Volume
 from replace_etcd.kubernetes.pods import utility_pod
 from replace_etcd.kubernetes.pods.learner_pod import LABEL, MEMBERS_NAME, copy_of_member
+from replace_etcd.kubernetes.pods.volume_copy import with_copy
 from replace_etcd.kubernetes.pods.wrapper import Wrapper
 from replace_etcd.kubernetes.shapes.pod_template import is_outside
 from replace_etcd.models.data_volume import HostPath
@@ -40,6 +42,9 @@ class RehearsalPod:
     def in_place_of(self, stopped: Pod) -> Pod:
         """Return the Pod with the node, the resources and the DNS name of the stopped pod, like the learner Pod."""
         pod = self._copy(stopped, [volume for volume in self.own.volumes if self._has_data(volume)])
+        source = self.target.data_volume.source
+        if data := next((each for each in self.own.volumes if utility_pod.has_source(each, source)), None):
+            pod = with_copy(pod, self.target, data)
         labels = {key: value for key, value in pod.labels.items() if key != LABEL}
         return pod.with_metadata({"labels": labels | self.labels_of_run})
 

@@ -202,7 +202,7 @@ class Wrapper:
         variables = {
             MEMBERS: members,
             MEMBER_ID: self.member_id,
-            "PATH": _unexpanded(f"{DIRECTORY}/bin:{programs.search_path}"),
+            "PATH": unexpanded(f"{DIRECTORY}/bin:{programs.search_path}"),
         }
 
         def guarded(other: Container) -> Container:
@@ -238,7 +238,7 @@ class Wrapper:
         return {
             "name": NAME,
             **etcd.only("image", "imagePullPolicy", "securityContext", "resources"),
-            "command": [*map(_unexpanded, command)],
+            "command": [*map(unexpanded, command)],
             "volumeMounts": [
                 *with_programs.values(),
                 {"name": NAME, "mountPath": DIRECTORY},
@@ -267,6 +267,6 @@ def _wrapped(container: Container, ours: dict[str, str], paths: Sequence[str]) -
     return container
 
 
-def _unexpanded(text: str) -> str:
+def unexpanded(text: str) -> str:
     """Escape the text for the kubelet, which expands `$(NAME)`, and turns `$$` into `$`."""
     return text.replace("$", "$$")

@@ -20,6 +20,7 @@ from replace_etcd.observation.value import Observation
 NAME = "start without the data"
 _OF_ONE_POD = re.compile(r"\S*[\d/]\S*")
 """Paths, addresses and IDs differ between the member and the trial."""
+_NO_ROLLOUT = "set updateStrategy to OnDelete before any edit, because a rollout would restart a survivor"
 _NOT_MOUNTED = "no such file or directory"
 
 
@@ -75,7 +76,7 @@ def check_isolated_start(
         remedy = Remedy.of(
             "correct what the error names, and restart no member that serves",
             why=f"the mistake is probably in {places}",
-        )
+        ).because(_NO_ROLLOUT)
         return Check.refuse(NAME, evidence, remedy)
     why = start.why_unknown or f"the trial Pod has another error ({quoted(start.error)})"
     evidence = f"it is not known whether a new member would fail as {pod} does: {why}"
@@ -86,9 +87,11 @@ def check_isolated_start(
         ).otherwise(f"only if the content is right, start again with --replica {pod}")
         return Check.of(NAME, Verdict.WARN if is_named else Verdict.REFUSE, evidence, remedy)
     if start.error and not start.may_have_caused_error:
-        remedy = Remedy.of(
-            "correct what that error names", why="a new member may have the same error"
-        ).otherwise(f"only if the error comes from the trial Pod itself, start again with --replica {pod}")
+        remedy = (
+            Remedy.of("correct what that error names", why="a new member may have the same error")
+            .because(_NO_ROLLOUT)
+            .otherwise(f"only if the error comes from the trial Pod itself, start again with --replica {pod}")
+        )
         return Check.of(NAME, Verdict.WARN if is_named else Verdict.REFUSE, evidence, remedy)
     look = Remedy.of(["run ", ours("diagnose"), " to see which Secrets and ConfigMaps have changed"])
     return Check.warn(NAME, evidence, look)

@@ -57,7 +57,7 @@ def check_rollout(
     evidence = _evidence(manifest.stateful_set, behind)
     survivors = manifest.pods_of(replaced.survivors)
     rollout = rollout_of(manifest.stateful_set, survivors, "" if resumption.is_half_done else damage)
-    if excuse := _unfinished_replacement(manifest, procedure, resumption, original):
+    if excuse := _unfinished_replacement(manifest, procedure, resumption, original, replaced.replica):
         return _check_needed_member(manifest, procedure, resumption, rollout, evidence, excuse=excuse)
     if cause is not None and cause.cure is Cure.WAIT and rollout.waiting:
         doubt = f"{replaced.replica} may only be restarting for the rollout"
@@ -88,7 +88,7 @@ def _evidence(stateful_set: StatefulSet, behind: list[str]) -> str:
 
 
 def _unfinished_replacement(
-    manifest: Manifest, procedure: PlannedProcedure, resumption: Resumption, original: FlagPlace
+    manifest: Manifest, procedure: PlannedProcedure, resumption: Resumption, original: FlagPlace, replica: str
 ) -> str:
     """Return why a begun replacement may continue although pods have other revisions; empty if it may not."""
     if not procedure.edit_policy.allows_edits:  # a rollout may wait for the pod that lacks its member
@@ -100,6 +100,8 @@ def _unfinished_replacement(
     begun = resumption.unfinished.target
     if begun and begun.template_digest == template_digest(manifest.stateful_set, procedure.flag):
         return "the unfinished replacement has begun with this template"
+    if resumption.joins_only and replica not in _pods_behind(manifest):
+        return f"the new member is added, and {replica} has the template"  # as after the advice of a hold
     return ""
 
 

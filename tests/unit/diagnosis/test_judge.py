@@ -308,6 +308,25 @@ def test_repair_is_advised_before_a_restore_if_the_pods_only_lack_their_image():
     assert "recover" not in str(diagnosis.remedy), "no restore brings the image"
 
 
+@pytest.mark.parametrize(
+    "failing",
+    [
+        crashed("ERROR: this member was bootstrapped, but its data is gone\n", 1),
+        silent(pod({"waiting": {"reason": "ImagePullBackOff"}})),
+        silent(pod({"waiting": {"reason": "CreateContainerConfigError", "message": 'secret "s" not found'}})),
+    ],
+    ids=["start script", "image", "variable"],
+)
+def test_a_hold_halts_rollouts_before_it_advises_an_edit_of_the_template(failing):
+    member = replace(failing, claims=[{"metadata": {}}])
+    etcd = Installed().stateful_set
+    remedy = diagnose_member(finding_about(Case(member, NOW)), member, etcd).remedy
+    stop, *_, delete = remedy.advice.steps
+    assert '"OnDelete"' in str(*stop.commands)
+    assert f"delete pod {member.name}" in delete.text
+    assert "needs no restart" not in str(remedy)
+
+
 def test_remedy_of_a_held_replacement_does_not_delete_a_pod_whose_claim_is_terminating():
     member = silent(pod(BACK_OFF, OOM), claims=[{"metadata": {}}])
     etcd = Installed(resources={"limits": {"memory": "1Gi"}}).stateful_set

@@ -1,11 +1,11 @@
-"""A rehearsal cannot reach the member's data, and takes nothing from a member whose pod stays."""
+"""A rehearsed script cannot reach the member's data, and takes nothing from a member whose pod stays."""
 
 import json
 import os
 import subprocess
 
 from replace_etcd.kubernetes.objects import Pod
-from replace_etcd.kubernetes.pods import wrapper
+from replace_etcd.kubernetes.pods import volume_copy, wrapper
 from replace_etcd.kubernetes.pods.gated_pod import FORBID_WIPES, GatedPod
 from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.kubernetes.pods.rehearsal_pod import RehearsalPod
@@ -40,13 +40,18 @@ def rehearsal(own, **fields):
     return RehearsalPod(own, target_of(own, **fields), Settings(), WRAPPER, "a=b", {})
 
 
-def test_the_script_is_unchanged_and_has_an_empty_directory_and_the_name_of_the_member():
+def test_the_script_is_unchanged_and_has_a_copy_of_the_volume_and_the_name_of_the_member():
     own = own_pod()
     backup = {"name": "backup", "volumeMounts": [{"name": own.volumes[0].name, "mountPath": "/data"}]}
     own = own.with_spec({"containers": [own.containers[0].json, backup]})
     pod = rehearsal(own).in_place_of(HELD)
     assert own.claim_names
-    assert (pod.name, pod.claim_names, pod.container_names) == (f"{POD}-rehearsal", [], ["etcd"])
+    assert (pod.name, pod.claim_names, pod.container_names) == (f"{POD}-rehearsal", own.claim_names, ["etcd"])
+    (original,) = (volume.name for volume in pod.volumes if volume.claim_name)
+    mounts = [(each.name, mount) for each in pod.all_containers for mount in each.mounts]
+    assert [(name, mount.is_read_only) for name, mount in mounts if mount.name == original] == [
+        (pod.init_containers[0].name, True)
+    ]
     assert (pod.containers[0].command, pod.spec["hostname"], pod.labels["app"]) == (COMMAND, POD, "etcd")
     assert "rehearses=yes" in " ".join(pod.init_containers[-1].command)
 
@@ -91,7 +96,7 @@ def test_no_host_path_leads_to_the_data():
     paths = {"data": "/mnt/etcd", "parent": "/mnt", "inner": "/mnt/etcd/data", "certificates": "/etc/pki"}
     own = own_pod(volumes=[{"name": name, "hostPath": {"path": path}} for name, path in paths.items()])
     pod = rehearsal(own, pod_volume=HostPath(path="/mnt/etcd")).in_place_of(HELD)
-    assert [volume.name for volume in pod.volumes if volume.host_path] == ["certificates"]
+    assert [volume.name for volume in pod.volumes if volume.host_path] == ["certificates", volume_copy.NAME]
 
 
 def test_beside_a_member_no_service_selects_the_pod():

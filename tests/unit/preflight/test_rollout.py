@@ -201,6 +201,13 @@ def test_a_replacement_that_began_in_a_rollout_is_resumed_unless_the_template_ha
         assert judged(manifest, replaced, resumption=resumption).verdict is verdict
 
 
+@pytest.mark.parametrize(("revisions", "verdict"), [("ooN", Verdict.WARN), ("ooO", Verdict.REFUSE)])
+def test_an_added_member_goes_on_once_its_pod_has_the_corrected_template(revisions, verdict) -> None:
+    manifest, replaced = in_rollout(UPGRADE, ON_DELETE, revisions)
+    resumption = resumed(Phase.ADDING, record=record(target=TARGET))
+    assert judged(manifest, replaced, Cause.CONTAINER, resumption).verdict is verdict
+
+
 @pytest.mark.parametrize(
     "template",
     [
