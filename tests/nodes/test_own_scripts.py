@@ -80,6 +80,7 @@ async def test_a_script_that_replaces_its_member_changes_no_member_beside_the_ru
             "exits with code 7 before it starts etcd.*no backup to restore",
         ),
         ('mkdir -p "$directory/member"', "has been filled"),
+        ("[ ! -s /disk/listed ] || exit 8", "exits with code 8"),
     ],
 )
 async def test_a_script_that_would_not_start_the_member_rolls_the_run_back(product, branch, said):

@@ -213,10 +213,11 @@ async def test_hold_reason_names_a_pod_that_cannot_be_created(tmp_path):
 
         await remove(product.cluster)
         await handle.execute_update("resolve", {"choice": "retry", "by": "ann"})
-        what_happened, _, try_again, remedy, *_ = await why_stopped(product, handle)
+        what_happened, *advice = await why_stopped(product, handle)
         assert what_happened.startswith(f"{FAILED} has no pod")
         assert message in what_happened
-        assert remedy == "then resolve retry"
+        assert "then resolve retry" in advice
+        (try_again,) = (line for line in advice if "replace-etcd/try-again" in line)
 
         await handle.execute_update("resolve", {"choice": "abandon", "by": "ann"})
         assert (await product.result(handle)).outcome is Outcome.LEFT_INCOMPLETE
