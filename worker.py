@@ -155,7 +155,10 @@ ACTIVITIES: dict[type, list[Callable[..., Any]]] = {
         RestartActivities.restart_replaced_pod,
         RestartActivities.replace_pod_with_wrong_flag,
     ],
-    VerificationActivities: [VerificationActivities.verify_replacement],
+    VerificationActivities: [
+        VerificationActivities.verify_replacement,
+        VerificationActivities.compare_members,
+    ],
     SnapshotActivities: [SnapshotActivities.take_snapshot, SnapshotActivities.copy_snapshot],
     HoldActivities: [HoldActivities.note_hold, HoldActivities.stand_guard],
     DeadNodeActivities: [

@@ -2,7 +2,8 @@
 
 The step checks the preconditions that only the API server and the survivors know. The wipe command checks the others
 inside the utility Pod. If the target `has_one_pod`, the same Pod later runs the new member. If the cause of the failure
-is unknown, the wipe moves the old data aside, and `delete_old_data` deletes that data once the replacement is verified.
+is unknown, or the survivors are not compared in full yet (`sets_aside`), the wipe moves the old data aside.
+`delete_old_data` deletes that data once the replacement is verified.
 With `keeps_history`, the volume may have the only copy of some writes, so the data is moved aside for good.
 """
 
@@ -74,7 +75,7 @@ def _summary(input: UtilityPodInput) -> str:
     claim = input.target.claim
     return (
         f"move the old data aside on {claim}"
-        if input.target.keeps_old_data or input.keeps_history
+        if input.target.keeps_old_data or input.keeps_history or input.sets_aside
         else f"empty {claim}"
     )
 
@@ -112,7 +113,7 @@ class DataDirectoryActivities(Activities):
             await self._volume_must_be_free(input)
             await attempt.check_before_change()
             command = wipe_command(
-                target,
+                changed(target, keeps_old_data=True) if input.sets_aside else target,
                 Mode.WIPE,
                 uid=input.utility_uid,
                 run=input.fence.first_run_id,
@@ -207,7 +208,7 @@ def belongs_to_member(log: bytes, member_id: str) -> bool:
 
 
 class OldDataActivities(Activities):
-    """Deletes the old data at the end of a replacement. The wipe keeps that data if the failure's cause is unknown."""
+    """Deletes the old data that the wipe has set aside until the end of a replacement."""
 
     @step(
         "delete the old data on {target.claim}",

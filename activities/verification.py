@@ -14,6 +14,7 @@ from temporalio import activity
 
 from activities import Activities
 from replace_etcd.diagnosis.waiting import VotersOfQuorum
+from replace_etcd.etcd.equality import compare_pods
 from replace_etcd.etcd.etcdctl import belongs_to, known_to_corrupt
 from replace_etcd.etcd.health import ClusterHealth, read_health
 from replace_etcd.etcd.joining import find_member
@@ -24,7 +25,7 @@ from replace_etcd.models.failure import Failure
 from replace_etcd.models.plan import Member
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.result import EtcdNow
-from replace_etcd.models.steps import MembersSeen, NewMemberInput
+from replace_etcd.models.steps import DataCompared, MembersSeen, NewMemberInput, StepInput
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.record.fence import fenced
 from replace_etcd.record.traces import traces_of
@@ -37,7 +38,7 @@ HASH_ATTEMPTS = 4
 
 
 class VerificationActivities(Activities):
-    """The step that verifies the result. It changes nothing but the record."""
+    """The steps that verify the result. They change nothing but the record."""
 
     @step(
         "verify: {target.voters} voters, one keyspace, nothing left behind",
@@ -85,6 +86,25 @@ class VerificationActivities(Activities):
         return MembersSeen(
             members=health.members or [], note=note, etcd=etcd, snapshot_loss=loss, snapshot_doubt=doubt
         )
+
+    @step(
+        "compare all data of the members",
+        start_to_close_timeout=MONTH,
+        retry_for=MONTH,
+        waits=True,
+        only_reads=True,
+    )
+    async def compare_members(self, input: StepInput) -> DataCompared:
+        """Compare all data of the survivors and the new member, of which `verify_replacement` has read a sample.
+
+        The member is replaced by now. So a comparison that fails is a result, and the run waits for no person.
+        """
+        target = input.target
+        async with fenced(self._tools, input, changes=False):
+            compared = await compare_pods(
+                self._tools, target, sorted([target.replica, *pods_of_survivors(target)])
+            )
+        return changed(compared, note=compared.difference or compared.why_incomplete or compared.note)
 
     async def _health_with(self, target: ReplacementTarget, survivors: Sequence[str]) -> ClusterHealth:
         return await read_health(self._survivors, target, [target.replica, *survivors], listed_by=survivors)

@@ -119,7 +119,8 @@ class ReplaceEtcdReplica(RunWorkflow):
                 await PROCEDURES[run.target.procedure.name].replace_member(run)
                 if not run.target.other_members:
                     several = f"replaced {' and '.join(replicas)}" if len(replicas) > 1 else ""
-                    return run.report.finish(Outcome.REPLACED, Failure.of(several, run.snapshot_copy.warning))
+                    reason = Failure.of(several, run.snapshot_copy.warning)
+                    return run.report.finish_replaced(run.target.replica, reason)
             except (Stopped, StepFailed) as error:
                 await self._recover(error)
             await self._plan_again_or_hold()

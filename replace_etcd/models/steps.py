@@ -178,6 +178,7 @@ class UtilityPodInput(StepInput):
     utility_uid: str
     member_inode: str = ""
     keeps_history: IfSet[bool] = False
+    sets_aside: IfSet[bool] = False
 
 
 class NewMemberInput(StepInput):
@@ -264,6 +265,18 @@ class UtilityPodReady(StepResult):
     checks: IfSet[list[Check]] = []
     keeps_history: IfSet[bool] = False
     """Whether the volume may have the only copy of a history, which the wipe then moves aside for good."""
+    sets_aside: IfSet[bool] = False
+    """Whether the wipe moves the old data aside, until the members were compared in full."""
+    copy_of_old_data: IfSet[str] = ""
+    """`HOST:PATH` of the copy of unproved data that has no place on its volume."""
+
+
+class DataCompared(StepResult):
+    """The result of a complete comparison of members: their data is equal, differs, or could not be compared."""
+
+    is_equal: bool = False
+    difference: IfSet[str] = ""
+    why_incomplete: IfSet[str] = ""
 
 
 class MembersSeen(StepResult):

@@ -337,6 +337,12 @@ class ReplacementTarget(
         return self.learner_pod_comes_first and not self.volume_to_leave
 
     @property
+    def can_have_old_data(self) -> bool:
+        """Whether the new member's volume is also the old member's, and a directory can be named after that member."""
+        is_same_volume = self.data_volume.outlives_pod and not (self.volume_to_leave or self.has_moved)
+        return is_same_volume and bool(self.member_id)
+
+    @property
     def is_stopped_before_removal(self) -> bool:
         """Whether the member's pod is stopped before the member is removed."""
         return self.procedure.stops_pod_before_removal(self.data_volume) and not self.leaves_ready_node

@@ -5,6 +5,7 @@ from dataclasses import dataclass
 
 from replace_etcd.kubernetes.pods.kept_data import HISTORY
 from replace_etcd.kubernetes.pods.wipe import old_data_on_volume
+from replace_etcd.models.large_database import is_hashed_quickly
 from replace_etcd.models.plan import TAKE_SNAPSHOT
 from replace_etcd.models.target import ReplacementTarget
 
@@ -25,6 +26,10 @@ def actions_of(changes: list[Line], target: ReplacementTarget, *, takes_snapshot
     actions = list[str]()
     for change in changes:
         actions += [snapshot, change.words] if isinstance(change, RemovalLine) else [change]
+    if not is_hashed_quickly(target.database_bytes):
+        actions.append(
+            "compare all data of the members; old data that was set aside is deleted only if they are equal"
+        )
     return [action for action in actions if action]
 
 

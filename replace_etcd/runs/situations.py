@@ -9,13 +9,14 @@ from replace_etcd.models.commands import Command, Kubectl, ShellLine, ours
 from replace_etcd.models.ending import Quotation, Refusal, Restoration, Statement
 from replace_etcd.models.etcd_diagnosis import ClusterCause, Cure
 from replace_etcd.models.failure import Failure
+from replace_etcd.models.in_words import enumerated
 from replace_etcd.models.kept_data import KeptDirectory, kept_line
 from replace_etcd.models.plan import Check, Plan, introduced
 from replace_etcd.models.recovery import Action, RecoveryTarget
 from replace_etcd.models.remedy import RESOLVE_RETRY, Remedy
 from replace_etcd.models.result import EtcdNow
 from replace_etcd.models.situation import Situation
-from replace_etcd.models.steps import SnapshotToCopy
+from replace_etcd.models.steps import DataCompared, SnapshotToCopy
 from replace_etcd.models.stored_failures import remedy_in
 from replace_etcd.models.stored_kept_data import with_quiet_kept_data
 from replace_etcd.models.target import ReplacementTarget
@@ -97,6 +98,29 @@ def with_kept(situation: Situation, kept: Sequence[KeptDirectory]) -> Situation:
     return with_quiet_kept_data(_with_statement(situation, kept_line(kept)))
 
 
+def unequal_data(
+    compared: DataCompared, namespace: str, replica: str, kept: Sequence[KeptDirectory]
+) -> Failure:
+    """Say that the comparison after a replacement has found a difference, or has not finished."""
+    stays = "any old data that was set aside stays on its volume"
+    if kept:
+        stays = f"the old data stays in {enumerated([each.source for each in kept])}"
+    if not compared.difference:
+        cause = f"{replica} is replaced, but the members could not be compared in full"
+        return Failure(
+            cause=cause,
+            said=compared.why_incomplete,
+            findings=[stays],
+            remedies=[remedy_to_diagnose(namespace)],
+        )
+    remedy = Remedy.of(
+        "find out which survivor has the right data, and replace no member until then",
+        why=f"{replica} has copied the leader's data, so a majority does not show which data is right",
+    ).then("recover with --source POD")
+    cause = f"{replica} is replaced, but the members have different data"
+    return Failure(cause=cause, said=compared.difference, findings=[stays], remedies=[remedy])
+
+
 def remedy_to_diagnose(namespace: str) -> Remedy:
     """Recommend `diagnose`, whose advice depends on etcd's state at that time."""
     return Remedy.of("see what etcd needs now", ours("diagnose", user_cluster=namespace))
@@ -137,7 +161,8 @@ def with_health(
     situation: Situation, etcd: EtcdNow, at: datetime | None, pods: Sequence[str] = ()
 ) -> Situation:
     """Add etcd's health, from a step that has asked the members in these pods."""
-    members = dict.fromkeys(pods, "healthy") | etcd.failed | dict.fromkeys(etcd.unasked, "could not be asked")
+    members = dict.fromkeys(pods, "healthy") | etcd.failed
+    members |= dict.fromkeys(etcd.unasked, "could not be asked")
     state = {"state": str(etcd), "state_lines": [], "writes": etcd.writes}
     return situation.model_copy(update={**state, "members": members, "seen_at": at})
 

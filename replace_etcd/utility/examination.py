@@ -1,7 +1,11 @@
 """Checks the volume, the certificates and the credentials from the utility container, before the removal."""
 
+from collections.abc import Iterator
+from contextlib import contextmanager
+
 from replace_etcd.etcd.client import output_of
 from replace_etcd.etcd.command_results import OutcomeKind, kind_of
+from replace_etcd.etcd.equality import compare_pods
 from replace_etcd.etcd.histories import Relation
 from replace_etcd.etcd.survivors import Survivors, pods_of_survivors
 from replace_etcd.kubernetes.cluster import POD
@@ -19,8 +23,10 @@ from replace_etcd.models.errors import (
     NotYet,
     PreconditionFailed,
     ReplacementError,
+    SnapshotRefused,
 )
 from replace_etcd.models.failure import Failure, as_line
+from replace_etcd.models.large_database import is_hashed_quickly
 from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.models.steps import UtilityPodReady
 from replace_etcd.models.target import ReplacementTarget
@@ -35,6 +41,7 @@ from replace_etcd.preflight.trials.volume import try_volume
 from replace_etcd.recovery.restore.only_copy import compare_with_survivors
 from replace_etcd.runs.situations import failure_of_checks
 from replace_etcd.runtime.gather import gather
+from replace_etcd.snapshot.old_data_copy import OldDataCopy
 from replace_etcd.steps.step import report_progress
 from replace_etcd.steps.toolbox import Toolbox
 
@@ -57,38 +64,65 @@ class ContainerTrials:
             note += await check_in_utility_pod(self._tools, target, name)
         if target.client_secret:
             await self._must_administer_etcd(target)
-        keeps_history, history_checks = await self._keeps_history(target, pod, trial)
+        old, history_checks = await self._judge_old_data(target, pod, trial)
         for other in [] if target.is_removed or target.source else target.each_replica[1:]:
             history_checks += await self._look_ahead(other)
-        checks = [*trial.checks, *history_checks]
+        sets_aside = await self._waits_for_comparison(target, trial, old)
+        copy = ""
+        if old and old.needs_copy:
+            with _refused_without_copy(target, old):
+                copy = await OldDataCopy(self._tools, target, pod).make()
+            old = history.as_copied(old, copy)
+        checks = [*trial.checks, *([old.check] if old else []), *history_checks]
         return UtilityPodReady(
             uid=pod.uid,
             member_inode=trial.member_inode,
             checks=checks,
-            keeps_history=keeps_history,
+            keeps_history=old is not None and old.is_kept,
+            sets_aside=sets_aside,
+            copy_of_old_data=copy,
             note=as_line(note, *(check.evidence for check in checks if check.verdict is Verdict.WARN)),
         )
 
-    async def _keeps_history(
+    async def _judge_old_data(
         self, target: ReplacementTarget, pod: Pod, trial: VolumeTrial
-    ) -> tuple[bool, list[Check]]:
-        """Return whether the wipe keeps the old data for good; raise if a person has to say whose data is right."""
-        if not mounts_data(target):  # the preflight has warned
-            return False, []
-        if not (
-            trial.member_inode or target.log_path
-        ):  # the volume has no `member/`, so nothing can be compared
-            return False, await self._last_start(target)
+    ) -> tuple[history.OldHistory | None, list[Check]]:
+        """Decide what becomes of the old data; raise if a person has to say whose data is right.
+
+        There is no decision if this Pod finds no data. The checks are those about the survivors.
+        """
+        if not mounts_data(target):  # the preflight has judged that data
+            return None, []
+        if not (trial.member_inode or target.log_path):  # without `member/`, nothing can be compared
+            return None, await self._last_start(target)
         if target.source:
-            chosen = history.as_chosen(target, trial)
-            return chosen.is_kept, [chosen.check]
+            return history.as_chosen(target, trial), []
         found = await compare_with_survivors(self._tools, target, pod)
         is_unknown = found.comparison.relation is Relation.UNKNOWN
         if not found.has_remains and (is_unknown or not trial.member_inode):
-            return False, await self._last_start(target)
-        compared = Compared(found.comparison, *found.descriptions)
-        judged = history.as_compared(target, trial, compared)
-        return judged.is_kept, [judged.check, *(await self._last_start(target) if is_unknown else [])]
+            return None, await self._last_start(target)
+        judged = history.as_compared(target, trial, Compared(found.comparison, *found.descriptions))
+        return judged, await self._last_start(target) if is_unknown else []
+
+    async def _waits_for_comparison(
+        self, target: ReplacementTarget, trial: VolumeTrial, old: history.OldHistory | None
+    ) -> bool:
+        """Return whether the wipe sets the old data aside, until the end of the run has compared the members in full.
+
+        If that data would be deleted earlier, compare the survivors now, and raise unless their data is equal.
+        """
+        if is_hashed_quickly(target.database_bytes) or (old and (old.is_kept or old.needs_copy)):
+            return False
+        if history.can_set_aside(target, trial):
+            return True
+        if (old and not target.keeps_old_data) or not target.data_volume.outlives_pod:
+            await self._survivors_must_be_equal(target)
+        return False
+
+    async def _survivors_must_be_equal(self, target: ReplacementTarget) -> None:
+        compared = await compare_pods(self._tools, target, pods_of_survivors(target))
+        if objection := history.objection_to_deletion(target, compared):
+            raise final_error(target, objection)
 
     async def _last_start(self, target: ReplacementTarget) -> list[Check]:
         if target.is_removed or target.source:
@@ -114,7 +148,11 @@ class ContainerTrials:
             async with trial_pod.started(self._tools, trial_pod.trial_pod(other, settings)) as pod:
                 trial_pod.must_run(pod)
                 trial = await self._try_volume(other, pod, trial_pod.RUN)
-                _, checks = await self._keeps_history(other, pod, trial)
+                old, checks = await self._judge_old_data(other, pod, trial)
+                if old and old.needs_copy:
+                    with _refused_without_copy(other, old):
+                        await OldDataCopy(self._tools, other, pod).must_fit()
+                checks = [old.check, *checks] if old else checks
         except (NotFound, NotYet, Forbidden) as error:
             evidence = f"the data of {other.replica} is compared only after the removal: {error}"
             checks = [Check.of(history.OLD_HISTORY, Verdict.WARN, evidence)]
@@ -157,6 +195,14 @@ class ContainerTrials:
 def final_error(target: ReplacementTarget, failure: Failure) -> ReplacementError:
     """Return an error that is not retried: the run rolls back, or holds if the member is removed."""
     return NoProgress(failure) if target.is_removed else PreconditionFailed(failure)
+
+
+@contextmanager
+def _refused_without_copy(target: ReplacementTarget, old: history.OldHistory) -> Iterator[None]:
+    try:
+        yield
+    except SnapshotRefused as error:
+        raise final_error(target, history.without_copy(target, old, error.failure)) from error
 
 
 def _refuses(check: Check) -> bool:

@@ -200,17 +200,17 @@ class Chart:
     async def start(self, **fields):
         return await self.product.start(user_cluster="vault", procedure=self.procedure, **fields)
 
-    async def plan(self, holds):
+    async def plan(self, holds, **fields):
         async def found():
-            plan = (await self.product.result(await self.start(dry_run=True))).plan
+            plan = (await self.product.result(await self.start(dry_run=True, **fields))).plan
             return holds(plan) and plan
 
         return await eventually(found, "the expected plan")
 
-    async def replace(self):
+    async def replace(self, **fields):
         """Replace a member, and assert that three voters have the data and that vault-0 was never restarted."""
-        await self.plan(lambda plan: not plan.refusals)
-        result = await self.product.result(await self.start())
+        await self.plan(lambda plan: not plan.refusals, **fields)
+        result = await self.product.result(await self.start(**fields))
         assert result.outcome == "replaced", (result.reason, result.plan.refusals)
         assert [(each[1], each[-1]) for each in await self.members()] == [("started", "false")] * 3
         for pod in PODS:

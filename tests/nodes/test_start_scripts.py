@@ -54,11 +54,12 @@ async def test_in_an_empty_dir_the_second_replacement_needs_the_remedy(product):
     """The first replacement leaves a pod with `existing`, which may add itself as soon as its member is removed."""
     chart, name = await Chart(product).install(volume={"emptyDir": {}}), "pod that adds itself"
     await chart.damage("hang")
-    await chart.replace()
+    await chart.plan(lambda plan: [each.name for each in plan.refusals] == ["unproved data"])
+    await chart.replace(source="vault-0")
     await chart.damage("corrupt-wal")
-    plan = await chart.plan(lambda plan: [each.name for each in plan.refusals] == [name])
+    plan = await chart.plan(lambda plan: [each.name for each in plan.refusals] == [name], source="vault-0")
     await paste(check_of(plan, name).commands, product.lab.kubeconfig, product.directory)
-    result = await chart.replace()
+    result = await chart.replace(source="vault-0")
     assert (await chart.spec(), result.left) == (chart.before, [])
 
 
@@ -88,5 +89,5 @@ async def test_two_members_in_an_empty_dir_have_left_and_come_back(product):
     assert "has a quorum" in plan.diagnosis.summary
     await paste(check_of(plan, "members that have left").commands, product.lab.kubeconfig, product.directory)
     await chart.kubectl("uncordon", "node-3")
-    assert (await chart.replace()).replica == "vault-2"
+    assert (await chart.replace(source="vault-0")).replica == "vault-2"
     assert (await chart.spec())["template"] == chart.before["template"]

@@ -55,6 +55,11 @@ async def damage(product, member=FAILED):
     return await product.backend.until_waiting("CrashLoopBackOff", member)
 
 
+def choice_for(volume):
+    """No run can compare or keep the damaged data in an emptyDir, so a person has to give that data up."""
+    return {"source": "kube-etcd-0"} if "emptyDir" in volume else {}
+
+
 class Pause(temporalio.client.Interceptor, Interceptor):
     """Withholds the result of one step until `resume` is set."""
 
@@ -76,7 +81,7 @@ class Pause(temporalio.client.Interceptor, Interceptor):
 
 
 @asynccontextmanager
-async def paused_after(product, step):
+async def paused_after(product, step, **fields):
     """Run a replacement in this process up to a step; the product's own worker is stopped, and stays so."""
     await product.worker.kill()
     pause = Pause(step)
@@ -84,7 +89,7 @@ async def paused_after(product, step):
         product.temporal.address, data_converter=pydantic_data_converter, interceptors=[pause]
     )
     async with working(client, await product.toolbox()):
-        handle = await product.start(limits=LIMITS)
+        handle = await product.start(limits=LIMITS, **fields)
 
         async def has_paused():
             progress = await product.progress(handle)
@@ -138,7 +143,7 @@ async def test_rollback_leaves_the_failed_pod_and_the_next_run_replaces_it_on_it
     (spare,) = set(NODES) - used
     await product.lab.run_on_node(spare, "mkdir", "-p", f"{PATH}/member/of-an-earlier-member")
     old = await damage(product)
-    async with paused_after(product, "take_snapshot") as (handle, pause):
+    async with paused_after(product, "take_snapshot", **choice_for(source)) as (handle, pause):
         template = (await product.stateful_set())["spec"]["template"]
         assert "--initial-cluster-state=new" in template["spec"]["containers"][0]["args"]
         await handle.execute_update("abort", {"by": "ann", "reason": "a test"})
@@ -151,7 +156,7 @@ async def test_rollback_leaves_the_failed_pod_and_the_next_run_replaces_it_on_it
 
     steps = ("stop_rollouts", "recreate_failed_pod", "adopt_replaced_pod")
     async with with_faults_in(product, *steps, snapshot_dir=product.directory / "snapshots"):
-        result = await finished(product, await product.start(limits=LIMITS))
+        result = await finished(product, await product.start(limits=LIMITS, **choice_for(source)))
     replaced(result, await judgement(product))
     await stays_where_it_was(product, old, source)
     assert await product.lab.run_on_node(spare, "ls", f"{PATH}/member") == "of-an-earlier-member\n"
@@ -163,7 +168,7 @@ async def test_terminated_run_is_resumed_when_the_new_member_has_its_data_in_mem
     source = {"emptyDir": {"medium": "Memory"}}
     await cluster_on(product, source)
     old = await damage(product)
-    async with paused_after(product, "wait_for_voter") as (handle, _):
+    async with paused_after(product, "wait_for_voter", **choice_for(source)) as (handle, _):
         await handle.terminate("a test")
     await product.worker.start()
     result = await finished(product, await product.start(limits=LIMITS))

@@ -122,3 +122,7 @@ abandoned_run_is_no_success = _patch("an-abandoned-run-is-no-success")
 """Whether the outcome of the run of many replicas also counts a child on hold, and the replicas that never started."""
 abandon_beats_confirmation = _patch("an-abandon-beats-a-confirmation")
 """Whether `abandon` counts although somebody has confirmed at the same moment that the node is off."""
+
+# Release 0.10.0
+members_are_compared_in_full = _patch("members-are-compared-in-full")
+"""Whether a replacement in a large etcd compares all data of the members before it deletes the old data."""

@@ -19,13 +19,13 @@ from workflows.replacement.compensations import (
     uncordon_node,
 )
 from workflows.replacement.locks import lock_record
+from workflows.replacement.old_data import compare_and_delete_old_data
 from workflows.replacement.removal import move_to_new_volume, remove_member, try_new_volume
 from workflows.replacement.run import Run
 from workflows.replacement.steps import Steps, saga
 
 with workflow.unsafe.imports_passed_through():
     from activities.data_directory import DataDirectoryActivities as Data
-    from activities.data_directory import OldDataActivities as OldData
     from activities.etcd_members import EtcdMemberActivities as Members
     from activities.in_place import InPlaceActivities as InPlace
     from activities.learner_pod import LearnerPodActivities as LearnerPod
@@ -76,8 +76,7 @@ async def replace_member(run: Run) -> None:
         await run.step(InPlace.restore_service)
     run.enter(Phase.VERIFYING)
     run.report.members = (await run.step(Verification.verify_replacement, **run.new_member)).members
-    if run.target.keeps_old_data:                                 # set aside, because the cause was unknown
-        await run.step(OldData.delete_old_data)
+    await compare_and_delete_old_data(run)                        # if the wipe has only set that data aside
     if not run.target.other_members:                              # otherwise the next member follows
         await run.step(Record.delete_replacement_record)
 # fmt: on

@@ -11,7 +11,9 @@ from temporalio import workflow
 
 from workflows.engine import versions
 from workflows.engine.audit import AuditTrail
+from workflows.engine.questions import Questions
 from workflows.engine.report import RunReport
+from workflows.engine.steps import StepRunner
 
 with workflow.unsafe.imports_passed_through():
     from replace_etcd.diagnosis.changes.owners import remedies_to_resume
@@ -21,17 +23,35 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.request import ReplacementRequest
     from replace_etcd.models.result import Outcome, ReplacementResult
     from replace_etcd.models.situation import Situation
+    from replace_etcd.models.steps import DataCompared
+    from replace_etcd.runs.situations import unequal_data
     from replace_etcd.temporal import announcements
 
 
 class Report(RunReport[ReplacementRequest]):
     """The externally visible state of one replacement."""
 
-    new_member_id: str | None = None
+    def __init__(self, steps: StepRunner, questions: Questions, audit: AuditTrail) -> None:
+        super().__init__(steps, questions, audit)
+        self.new_member_id: str | None = None
+        self.compared: DataCompared | None = None
+        """The complete comparison of the members after the latest replacement; None for a small etcd."""
+        self.copies_of_old_data: list[str] = []
+
+    def finish_replaced(self, replica: str, reason: Failure) -> ReplacementResult:
+        """End a run whose new members vote. The run fails if the members have different data."""
+        compared = self.compared
+        if compared is None or compared.is_equal:
+            return self.finish(Outcome.REPLACED, reason)
+        doubt = unequal_data(compared, self.request.user_cluster, replica, self._journal.kept)
+        if compared.difference:
+            self.fail(Outcome.LEFT_INCOMPLETE, Failure.of(doubt, reason))
+        return self.finish(Outcome.REPLACED, Failure.of(doubt, reason))
 
     def finish(self, outcome: Outcome, reason: Failure | str = "", *stays: Statement) -> ReplacementResult:
         """Set the outcome, and announce the plan of a dry run."""
-        result = super().finish(outcome, reason, *stays)
+        copies = [f"a copy of the old data is in {each}" for each in self.copies_of_old_data]
+        result = super().finish(outcome, reason, *stays, *copies)
         if self.request.dry_run:
             announce_plan(self._audit, self.request, result)
         return result

@@ -67,6 +67,8 @@ class WipeFields(TypedDict):
     """The inode of `member/`, which the wipe checks if the image has no `flock`."""
     keeps_history: bool
     """Whether the volume may have the only copy of some writes, so that the wipe moves the data aside."""
+    sets_aside: bool
+    """Whether the wipe moves the data aside until the members were compared in full."""
 
 
 class NewMemberFields(TypedDict):
@@ -131,7 +133,12 @@ class Run(BaseRun[ReplacementRequest, Steps, Report]):
     def mounted_volume(self) -> WipeFields:
         """The failed member's volume, as the utility Pod has found it."""
         pod = self.utility_pod
-        return WipeFields(utility_uid=pod.uid, member_inode=pod.member_inode, keeps_history=pod.keeps_history)
+        return WipeFields(
+            utility_uid=pod.uid,
+            member_inode=pod.member_inode,
+            keeps_history=pod.keeps_history,
+            sets_aside=pod.sets_aside,
+        )
 
     @property
     def new_member(self) -> NewMemberFields:
@@ -172,6 +179,8 @@ class Run(BaseRun[ReplacementRequest, Steps, Report]):
             case UtilityPodReady():
                 self.utility_pod = result
                 self.report.plan = self.plan.with_checks(result.checks)
+                if result.copy_of_old_data:
+                    self.report.copies_of_old_data.append(result.copy_of_old_data)
             case SnapshotTaken():
                 self.report.snapshot = result.snapshot
             case MemberAdded():

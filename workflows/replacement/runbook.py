@@ -22,6 +22,7 @@ from workflows.replacement.compensations import (
     uncordon_node,
 )
 from workflows.replacement.locks import lock_node_and_back_up, lock_record
+from workflows.replacement.old_data import compare_and_delete_old_data
 from workflows.replacement.removal import (
     evict_and_mount_volume,
     move_to_new_volume,
@@ -34,7 +35,6 @@ from workflows.replacement.steps import Steps, saga
 
 with workflow.unsafe.imports_passed_through():
     from activities.data_directory import DataDirectoryActivities as Data
-    from activities.data_directory import OldDataActivities as OldData
     from activities.etcd_members import EtcdMemberActivities as Members
     from activities.node import NodeActivities as Node
     from activities.pod_disruption_budget import PodDisruptionBudgetActivities as Budget
@@ -93,8 +93,7 @@ async def replace_member(run: Run) -> None:
     await run.step(Budget.restore_pod_disruption_budget, backup=run.backup)  # 11
     run.enter(Phase.VERIFYING)
     run.report.members = (await run.step(Verification.verify_replacement, **run.new_member)).members
-    if run.target.keeps_old_data:                                         # set aside, as the cause was unknown
-        await run.step(OldData.delete_old_data)
+    await compare_and_delete_old_data(run)                                # if the wipe has only set that data aside
     await run.step(Record.delete_replacement_record)
 
 

@@ -4,7 +4,6 @@ from dataclasses import replace
 
 from replace_etcd.kubernetes.shapes.data_directory import data_ends_with_pod
 from replace_etcd.models.etcd_diagnosis import Cause, EtcdDiagnosis, Trait
-from replace_etcd.models.large_database import is_hashed_quickly
 from replace_etcd.models.plan import Check
 from replace_etcd.observation.value import Observation
 from replace_etcd.preflight.facts import (
@@ -16,6 +15,7 @@ from replace_etcd.preflight.facts import (
     Resumption,
     Unfinished,
 )
+from replace_etcd.preflight.history import remedy_to_give_up
 from replace_etcd.preflight.members.last_start import last_start
 
 WHOSE_DATA = "whose data is right"
@@ -94,7 +94,7 @@ def check_uncompared_data(
 ) -> list[Check]:
     """If the old data is lost, or no step can compare it with the survivors' data, report their last start.
 
-    Unproved data in an emptyDir also gets a warning, or a refusal if only the database's size prevents the proof.
+    Unproved data in an emptyDir is refused, because no other Pod can read that data, or keep it.
     """
     compared = members.observed.member(replaced.replica).compared
     is_hashed = replaced.serves and replaced.replica in (members.observed.majority.hashes or {})
@@ -107,14 +107,9 @@ def check_uncompared_data(
     checks = [last_start(survivors, manifest.container, replaced.replica, members.observed.now)]
     if not volume.ends_with_pod or is_lost:
         return checks
-    if compared and not is_hashed_quickly(members.observed.health.database_size):
-        evidence = (
-            f"the survivors are not proved to have the data of {replaced.replica}, which would be deleted with"
-            f" {volume.pod_volume}: a hash would block etcd's clients, and {compared.comparison.why}"
-        )
-        remedy = f"start again with --source {replaced.survivors[0].pod}, but only if you want to give that data up"
-        return [*checks, Check.refuse(UNPROVED, evidence, remedy)]
+    why = compared.comparison.why if compared else "no other Pod can read or keep that data"
     evidence = (
-        f"the data of {replaced.replica} is deleted unproved: no other Pod can read {volume.pod_volume}"
+        f"the survivors are not proved to have the data of {replaced.replica}, which would be deleted with"
+        f" {volume.pod_volume}: {why}"
     )
-    return [*checks, Check.warn(UNPROVED, evidence)]
+    return [*checks, Check.refuse(UNPROVED, evidence, remedy_to_give_up(replaced.survivors[0].pod))]

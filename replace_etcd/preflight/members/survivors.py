@@ -139,7 +139,8 @@ def check_data(compared: DataComparison | Unread) -> Check:
         return Check.refuse("hashkv", str(compared.difference), WHOSE_DATA)
     if compared.hashes:
         return Check.ok("hashkv", "all survivors have the same data hash")
-    return Check.warn("hashkv", f"a hash would block etcd's clients; the survivors are {compared.agreement}")
+    sampled = f"a hash would block etcd's clients; the survivors are {compared.agreement}"
+    return Check.warn("hashkv", [sampled, "the run compares all their data before it deletes the old data"])
 
 
 def check_snapshot(

@@ -119,9 +119,11 @@ async def examine_pod_volume(
         return Judged(placement, checks)
     checks += pod_volume.check_flag_of_empty_dir(volume, original)
     checks += pod_volume.check_size_limit(volume, etcd.database_bytes, etcd.resumption)
-    if not (
-        chosen_source(attempt.request.source, replica, etcd.resumption) or etcd.members.has_answered(replica)
-    ):
+    source = chosen_source(attempt.request.source, replica, etcd.resumption)
+    if procedure.joining.edits_flag:
+        is_accepted = bool(source) or etcd.resumption.is_removed
+        checks += pod_volume.check_data_in_memory(volume, original, etcd.replaced, is_accepted=is_accepted)
+    if not (source or etcd.members.has_answered(replica)):
         checks += pod_volume.check_only_copy(manifest, etcd.replaced, volume)
     return Judged(placement, checks)
 
@@ -191,11 +193,13 @@ def _as_started(manifest: Manifest, pods: list[Pod] | Unread) -> list[Pod] | Unr
 def check_old_data(
     source: str | None, etcd: IdentifiedEtcd, volume: ReplicaVolume, placement: Placement
 ) -> list[Check]:
-    """Warn that `--source` gives up the old data. Without a source, warn if that data cannot be compared."""
+    """Warn that `--source` gives up the old data. Without a source, judge data that no step can compare."""
     if etcd.resumption.joins_only:
         return []
     if chosen := chosen_source(source, etcd.replica, etcd.resumption):
         return [warn_of_chosen_source(chosen, etcd.replica, volume, placement)]
-    if etcd.resumption.is_removed:
+    # The run that has removed the member has judged its data, and a volume that outlives its pod loses nothing here.
+    is_judged = etcd.resumption.unfinished.target_for(etcd.replica) or not volume.ends_with_pod
+    if etcd.resumption.is_removed and is_judged:
         return []
     return check_uncompared_data(etcd.manifest, etcd.members, etcd.replaced, volume, placement)

@@ -51,8 +51,7 @@ async def try_own_pods(
     if not target.volume_to_leave and all(check.name != volume.FILES for check in checks):
         checks.append(volume.report_unlisted_files(target, attempt.request))
     if not target.volume_to_leave and all(check.name != history.OLD_HISTORY for check in checks):
-        awaits_approval = attempt.request.require_approval and not attempt.request.dry_run
-        checks += history.announce(target, has_room=None, awaits_approval=awaits_approval)
+        checks += history.announce(target, has_room=None)
     return Judged(target, checks)
 
 

@@ -38,6 +38,7 @@ NEW_VOLUME = "volume of the new pod"
 ADDS_ITSELF = "pod that adds itself"
 LATER_START = "later start without data"
 PLAN_AGAIN = "plan again"
+MAY_REJOIN = "may rejoin under its old ID, without the writes that it has acknowledged"
 
 
 def _with_on_delete(edit: str) -> Remedy:
@@ -246,16 +247,25 @@ def check_size_limit(volume: EmptyDir, database_bytes: int, resumption: Resumpti
 
 
 def warn_of_later_start(volume: PodVolume, original: FlagPlace) -> list[Check]:
-    """Warn if the member could one day start without its data and with `existing`, which lets it rejoin."""
-    danger = "may rejoin under its old ID, without the writes that it has acknowledged"
-    if original.original == original.existing:
-        evidence = f"the pod template has the flag existing: a member whose pod is re-created without {volume} {danger}"
-        return [Check.warn(LATER_START, evidence, _with_on_delete("set the flag to new"))]
-    if isinstance(volume, EmptyDir) and volume.in_memory:
-        evidence = (
-            f"the new pod keeps the flag existing, and {volume} is in memory: after a reboot of the node, the member"
-            f" {danger}"
-        )
-        remedy = Remedy.of("delete the pod before its node reboots").then("replace the member again")
-        return [Check.warn(LATER_START, evidence, remedy)]
-    return []
+    """Warn if the template lets any member rejoin without its data. A replacement neither causes nor ends that."""
+    if original.original != original.existing:
+        return []
+    evidence = f"the pod template has the flag existing: a member whose pod is re-created without {volume} {MAY_REJOIN}"
+    return [Check.warn(LATER_START, evidence, _with_on_delete("set the flag to new"))]
+
+
+def check_data_in_memory(
+    volume: EmptyDir, original: FlagPlace, replaced: ReplacedMember, *, is_accepted: bool
+) -> list[Check]:
+    """Refuse to leave a pod with `existing` whose data ends with a reboot, unless a person accepts that."""
+    if not volume.in_memory or original.original == original.existing:
+        return []
+    evidence = (
+        f"the new pod keeps the flag existing, and {volume} is in memory: after a reboot of the node, the member"
+        f" {MAY_REJOIN}"
+    )
+    precaution = "delete the new pod before its node reboots"
+    if is_accepted:
+        return [Check.warn(LATER_START, evidence, Remedy.of(precaution).then("replace the member again"))]
+    choice = f"start again with --source {replaced.survivors[0].pod}, but only if you accept that risk"
+    return [Check.refuse(LATER_START, evidence, Remedy.of(choice).then(precaution))]

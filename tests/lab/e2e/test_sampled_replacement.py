@@ -1,4 +1,4 @@
-"""A member answers no client during a hash, so a large database is compared by a sample."""
+"""A member answers no client during a hash, so a large database is compared by a sample, and later in ranges."""
 
 import pytest
 
@@ -22,5 +22,7 @@ async def test_member_is_replaced_without_any_hash_and_the_plan_says_so(tmp_path
     assert (check.verdict, "keys (with the last" in check.evidence) == (Verdict.WARN, True)
     (verification,) = [step for step in result.steps if step.name == "verify_replacement"]
     assert "equal in a sample" in verification.note
+    last = [step.name for step in result.steps[-3:]]
+    assert (last, result.kept) == (["compare_members", "delete_old_data", "delete_replacement_record"], [])
     assert any("member remove" in each for each in commands)
     assert [each for each in commands if "hashkv" in each] == []

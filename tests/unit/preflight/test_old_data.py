@@ -5,6 +5,7 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
+from replace_etcd.diagnosis.causes.etcd_signs import WHOSE_DATA
 from replace_etcd.etcd.command_results import CommandOutcome
 from replace_etcd.etcd.histories import Relation
 from replace_etcd.kubernetes.objects import Pod
@@ -13,10 +14,14 @@ from replace_etcd.kubernetes.pods.wipe import old_data_on_volume
 from replace_etcd.models.data_volume import EmptyDir
 from replace_etcd.models.errors import NoProgress, PreconditionFailed
 from replace_etcd.models.etcd_diagnosis import Cause
-from replace_etcd.models.plan import Check, Verdict
+from replace_etcd.models.failure import Failure
+from replace_etcd.models.phase import Phase
+from replace_etcd.models.plan import Check, Resume, Verdict
+from replace_etcd.models.record import Record
+from replace_etcd.models.steps import DataCompared
 from replace_etcd.observation.value import Compared
 from replace_etcd.preflight import history
-from replace_etcd.preflight.facts import Placement, ReplicaVolume
+from replace_etcd.preflight.facts import Placement, ReplicaVolume, Resumption, Unfinished
 from replace_etcd.preflight.members.last_start import LAST_START, last_start
 from replace_etcd.preflight.stages.old_pod import check_old_data
 from replace_etcd.preflight.storage.volume import VolumeTrial
@@ -71,23 +76,44 @@ def test_the_plan_shows_the_last_start_only_if_no_volume_will_be_compared(cause,
     assert [check.name for check in check_old_data(None, etcd, volume, placement)] == names
 
 
+IN_EMPTY_DIR = ReplicaVolume(pod_volume=EmptyDir(name="data"))
+
+
+def refusals(etcd):
+    checks = check_old_data(None, etcd, IN_EMPTY_DIR, Placement())
+    return [check for check in checks if check.verdict is Verdict.REFUSE]
+
+
 @pytest.mark.parametrize(
-    ("size", "relation", "verdicts"),
-    [
-        (10**6, Relation.UNKNOWN, [Verdict.WARN]),
-        (10**9, Relation.UNKNOWN, [Verdict.REFUSE]),
-        (10**9, Relation.BEHIND, []),
-    ],
+    ("size", "relation", "is_refused"),
+    [(10**6, Relation.UNKNOWN, True), (10**9, Relation.UNKNOWN, True), (10**9, Relation.BEHIND, False)],
 )
-def test_an_empty_dir_is_not_deleted_for_lack_of_a_hash(size, relation, verdicts):
+def test_an_empty_dir_is_deleted_only_with_a_proof(size, relation, is_refused):
     etcd = planning().etcd
     observed = etcd.members.observed
     answer = CommandOutcome(status_of("a1", 1, 1).model_copy(update={"db_size": size}))
     failed = replace(observed.member(etcd.replica), answer=answer, compared=compared(etcd.replica, relation))
     members = [failed if member.name == etcd.replica else member for member in observed.members]
     etcd = replace(etcd, members=replace(etcd.members, observed=replace(observed, members=members)))
-    checks = check_old_data(None, etcd, ReplicaVolume(pod_volume=EmptyDir(name="data")), Placement())
-    assert [check.verdict for check in checks if check.name == "unproved data"] == verdicts
+    assert bool(refusals(etcd)) == is_refused
+
+
+@pytest.mark.parametrize(
+    ("cause", "is_refused"),
+    [(Cause.DAMAGED_DATA, True), (Cause.UNKNOWN_ERROR, True), (Cause.LOST_DATA, False)],
+)
+def test_an_empty_dir_that_cannot_be_read_needs_the_decision_of_a_person(cause, is_refused):
+    etcd = planning().etcd
+    etcd = replace(etcd, members=members_of(etcd.manifest, causes={etcd.replica: cause}))
+    assert ["--source kube-etcd-0" in check.remedy for check in refusals(etcd)] == [True] * is_refused
+
+
+@pytest.mark.parametrize("by_a_run", [False, True])
+def test_only_the_removal_by_a_run_has_judged_an_empty_dir(by_a_run):
+    etcd = planning().etcd
+    unfinished = Unfinished(Record.model_construct(target=TARGET) if by_a_run else None)
+    removed = Resumption(unfinished=unfinished, resume=Resume(step=Phase.CLEANING, why=""))
+    assert bool(refusals(replace(etcd, resumption=removed))) != by_a_run
 
 
 def test_the_plan_says_that_a_chosen_source_costs_the_data_of_an_empty_dir():
@@ -125,23 +151,7 @@ def test_the_run_goes_on(relation, facts, is_kept, verdict):
     found = judged(relation, **facts)
     assert (found.is_kept, found.check.verdict) == (is_kept, verdict)
     assert "(the evidence)" in found.check.evidence
-    assert ("deleted unproved" in found.check.evidence) == (relation is Relation.UNKNOWN and not is_kept)
-
-
-@pytest.mark.parametrize(
-    ("has_room", "fields", "verdict", "words"),
-    [
-        (True, {}, Verdict.OK, "has that room now"),
-        (False, {}, Verdict.WARN, "has no room for the old data, the new database and its defragmentation"),
-        (None, {}, Verdict.WARN, "was not measured yet"),
-        (True, {"joins_by_itself": True, "data_path": "."}, Verdict.WARN, "start script"),
-    ],
-)
-def test_the_plan_says_before_the_approval_when_data_is_deleted_unproved(has_room, fields, verdict, words):
-    (check,) = history.announce(TARGET.model_copy(update=fields), has_room=has_room, awaits_approval=True)
-    assert check.verdict is verdict
-    assert "deleted unproved" in check.evidence
-    assert words in check.evidence
+    assert found.needs_copy == (relation is Relation.UNKNOWN and not is_kept)
 
 
 @pytest.mark.parametrize(
@@ -192,9 +202,9 @@ IF_UNPROVED = "if the survivors cannot be proved to have the data of kube-etcd-1
         (
             Relation.UNKNOWN,
             {"has_room": False},
-            f"{NOT_PROVED}; {NO_ROOM}, so the old data is deleted unproved",
+            f"{NOT_PROVED}; {NO_ROOM}",
         ),
-        (Relation.UNKNOWN, NO_PLACE, f"{NOT_PROVED}; {SCRIPT}, so the old data is deleted unproved"),
+        (Relation.UNKNOWN, NO_PLACE, f"{NOT_PROVED}; {SCRIPT}"),
         (Relation.ANOTHER, {"is_removed": True}, f"{HAS_MORE}, {KEPT}"),
     ],
 )
@@ -226,15 +236,73 @@ def test_a_chosen_source_keeps_the_data_only_if_it_has_a_place(fields, evidence)
     assert history.announce(target, has_room=False) == []
 
 
-@pytest.mark.parametrize(("has_room", "room"), [(True, "has that room now"), (None, "was not measured yet")])
-def test_without_an_approval_the_plan_only_states_the_room(has_room, room):
-    (check,) = history.announce(TARGET, has_room=has_room)
-    assert check.verdict is Verdict.OK
-    assert check.evidence.startswith(f"{IF_UNPROVED} kept")
-    assert check.evidence.endswith(f"the volume {room}")
+@pytest.mark.parametrize(
+    ("has_room", "fields", "fate"),
+    [
+        (True, {}, "kept on its volume"),
+        (None, {}, "kept on its volume, or without room there is copied beside the snapshot"),
+        (False, {}, f"copied beside the snapshot: {NO_ROOM}"),
+        (True, NO_PLACE, f"copied beside the snapshot: {SCRIPT}"),
+    ],
+)
+def test_the_plan_says_where_unproved_data_is_kept(has_room, fields, fate):
+    checks = history.announce(TARGET.model_copy(update=fields), has_room=has_room)
+    assert checks == [Check.ok("old history", f"{IF_UNPROVED} {fate}")]
 
 
-def test_without_room_the_plan_advises_a_copy():
-    evidence = f"{IF_UNPROVED} deleted unproved: {NO_ROOM}"
-    remedy = "copy that data off the volume first if you may need it"
-    assert history.announce(TARGET, has_room=False) == [Check.warn("old history", evidence, remedy)]
+def test_the_check_names_the_copy():
+    copied = history.as_copied(judged(Relation.UNKNOWN, has_room=False), "host:/copy")
+    check = Check.warn("old history", f"{NOT_PROVED}; {NO_ROOM}, so that data is copied to host:/copy")
+    assert copied == history.OldHistory(False, check)
+
+
+GIVE_UP = "start again with --source kube-etcd-0, but only if you want to give that data up"
+CANNOT_STAY = "the old data of kube-etcd-1 cannot be kept on data-kube-etcd-1"
+
+
+def test_without_a_copy_the_refusal_names_the_flag():
+    failure = history.without_copy(TARGET, judged(Relation.UNKNOWN, has_room=False), Failure(cause="why"))
+    assert (
+        str(failure)
+        == f"{NOT_PROVED}; {NO_ROOM}; that data cannot be copied beside the snapshot: why; {GIVE_UP}"
+    )
+    assert failure.remedies[0].while_held().sentence == f"abandon this run and {GIVE_UP}"
+
+
+DIFFERENT = f"the survivors have different data: a key; {CANNOT_STAY}; {WHOSE_DATA}"
+
+
+@pytest.mark.parametrize(
+    ("survivors", "source", "objection"),
+    [
+        (DataCompared(is_equal=True), "", None),
+        (DataCompared(difference="a key"), "", DIFFERENT),
+        (DataCompared(difference="a key"), "kube-etcd-0", DIFFERENT),
+        (
+            DataCompared(why_incomplete="time"),
+            "",
+            f"the survivors could not be compared in full: time; {CANNOT_STAY}; {GIVE_UP}",
+        ),
+        (DataCompared(why_incomplete="time"), "kube-etcd-0", None),
+    ],
+)
+def test_data_without_a_place_is_deleted_only_if_the_survivors_are_equal(survivors, source, objection):
+    found = history.objection_to_deletion(TARGET.model_copy(update={"source": source}), survivors)
+    assert (found and str(found)) == objection
+
+
+@pytest.mark.parametrize(
+    ("has_room", "fields", "can"),
+    [
+        (True, {}, True),
+        (False, {}, False),
+        (True, NO_PLACE, False),
+        (True, {"member_id": ""}, False),
+        (True, {"has_moved": True}, False),
+        (True, {"volume_to_leave": "pv-1"}, False),
+        (True, {"pod_volume": EmptyDir(name="data")}, False),
+    ],
+)
+def test_data_is_set_aside_only_on_its_own_volume_and_under_its_own_name(has_room, fields, can):
+    trial = VolumeTrial([], "7", has_room_to_keep=has_room)
+    assert history.can_set_aside(TARGET.model_copy(update=fields), trial) == can

@@ -111,7 +111,7 @@ def always_existing(situation):
         (HOST_PATH, reconciled, Verdict.REFUSE, "its controller would undo that"),
         (EMPTY_DIR, flag_in_config_map, Verdict.REFUSE, "temporary copy of ConfigMap options"),
         ({"emptyDir": {"sizeLimit": "100Mi"}}, None, Verdict.REFUSE, "has the sizeLimit 100Mi"),
-        ({"emptyDir": {"medium": "Memory"}}, None, Verdict.WARN, "after a reboot of the node"),
+        ({"emptyDir": {"medium": "Memory"}}, None, Verdict.REFUSE, "after a reboot of the node"),
         (EMPTY_DIR, always_existing, Verdict.WARN, "the pod template has the flag existing"),
     ],
 )

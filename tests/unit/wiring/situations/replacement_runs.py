@@ -3,7 +3,12 @@
 from replace_etcd.models import changed
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import DrainedPod, Resume
-from replace_etcd.models.steps import PreflightResult, RemovalSettled, SnapshotTaken, UtilityPodReady
+from replace_etcd.models.steps import (
+    PreflightResult,
+    RemovalSettled,
+    SnapshotTaken,
+    UtilityPodReady,
+)
 from tests.support.scripted.script import BACKUP, PLAN, REFUSING, TARGET, Script
 from tests.unit.wiring.in_memory_temporal import ENDLESS, Fails, meanwhile, person, planned, request, results
 from tests.unit.wiring.runs import examine_reset
@@ -21,7 +26,14 @@ def preflight(run, _):
         now = changed(now, node="node-4", node_ready=True, pod_uid="uid-moved")
     if "verify_replacement" in run.done and now.other_members:
         now = changed(now.each_replica[1], other_members=[], follows_earlier_removal=True, is_removed=True)
-        return PreflightResult(plan=changed(PLAN, target=now, resume=Resume(step=Phase.CLEANING, why="")))
+        return PreflightResult(
+            plan=changed(
+                PLAN,
+                target=now,
+                for_steps=run.plan.get("for_steps", {}),
+                resume=Resume(step=Phase.CLEANING, why=""),
+            )
+        )
     for step, phase in {
         "remove_member": Phase.CLEANING,
         "clean_data_directory": Phase.ADDING,

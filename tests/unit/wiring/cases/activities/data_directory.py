@@ -70,6 +70,12 @@ CASES = [
                     reporting=block,
                 ),
             ],
+            "the data is set aside": [
+                inputs(sets_aside=True),
+                answers(
+                    wipe_command=lambda _, target, *__, **___: ["keep" if target.keeps_old_data else "wipe"]
+                ),
+            ],
             "somebody's member has no data yet": [
                 members(*SURVIVORS, UNSTARTED),
                 target(added_member_id="b2", log_path="wal"),

@@ -5,6 +5,7 @@ from dataclasses import replace
 from replace_etcd.etcd.etcdctl import Alarm
 from replace_etcd.etcd.health import ClusterHealth
 from replace_etcd.models.phase import Phase
+from replace_etcd.models.steps import DataCompared
 from tests.unit.wiring.situations.cluster import (
     FIRST,
     LAST,
@@ -28,7 +29,7 @@ HEALTH = ClusterHealth(
 )
 DIFFERING = replace(HEALTH, difference="hashes differ", readings={FIRST: "1", LAST: "1", REPLICA: "2"})
 
-CASES = cases(
+VERIFYING = cases(
     "verify_replacement",
     during(Phase.VERIFYING),
     new_member,
@@ -70,3 +71,13 @@ CASES = cases(
         ],
     },
 )
+COMPARING = cases(
+    "compare_members",
+    during(Phase.VERIFYING),
+    answers(compare_pods=DataCompared(is_equal=True, note="equal")),
+    also={
+        "they differ": [answers(compare_pods=DataCompared(difference="a key differs"))],
+        "the comparison is not finished": [answers(compare_pods=DataCompared(why_incomplete="time is up"))],
+    },
+)
+CASES = [*VERIFYING, *COMPARING]
