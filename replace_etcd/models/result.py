@@ -96,6 +96,8 @@ class Step(Message):
 
 
 ROLLED_BACK = "the changes of this run are rolled back"
+DIFFERENT = "different"
+NOT_COMPARED = "not compared"
 
 
 class EtcdNow(Message):
@@ -117,6 +119,8 @@ class EtcdNow(Message):
     """The pods for which etcd lists no voter."""
     has_unread_list: Internal[bool] = Field(default=False, alias="typed_has_unread_list")
     """Whether the member list could not be read, so that `departed` is not known."""
+    data: IfSet[str] = ""
+    """`DIFFERENT` or `NOT_COMPARED` if a comparison has not shown equal data. The `healthy` voters then only serve."""
 
     @property
     def tolerance(self) -> int:
@@ -124,6 +128,8 @@ class EtcdNow(Message):
         return self.healthy - self.voters // 2 - 1
 
     def __str__(self) -> str:
+        if self.data:
+            return f"{self.healthy} of {self.voters} voters serve, but their data is {self.data}"
         state = f"{self.healthy} of {self.voters} voters {'is' if self.healthy == 1 else 'are'} healthy"
         if self.unasked and not self.healthy:
             return f"etcd's health is unknown: {', '.join(self.unasked)} could not be asked"

@@ -161,7 +161,7 @@ def with_health(
     situation: Situation, etcd: EtcdNow, at: datetime | None, pods: Sequence[str] = ()
 ) -> Situation:
     """Add etcd's health, from a step that has asked the members in these pods."""
-    members = dict.fromkeys(pods, "healthy") | etcd.failed
+    members = dict.fromkeys(pods, "serves" if etcd.data else "healthy") | etcd.failed
     members |= dict.fromkeys(etcd.unasked, "could not be asked")
     state = {"state": str(etcd), "state_lines": [], "writes": etcd.writes}
     return situation.model_copy(update={**state, "members": members, "seen_at": at})

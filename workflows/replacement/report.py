@@ -21,7 +21,7 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.ending import Statement
     from replace_etcd.models.failure import Failure
     from replace_etcd.models.request import ReplacementRequest
-    from replace_etcd.models.result import Outcome, ReplacementResult
+    from replace_etcd.models.result import DIFFERENT, NOT_COMPARED, Outcome, ReplacementResult
     from replace_etcd.models.situation import Situation
     from replace_etcd.models.steps import DataCompared
     from replace_etcd.runs.situations import unequal_data
@@ -43,6 +43,8 @@ class Report(RunReport[ReplacementRequest]):
         compared = self.compared
         if compared is None or compared.is_equal:
             return self.finish(Outcome.REPLACED, reason)
+        if etcd := self._journal.etcd:
+            self._journal.note_health(changed(etcd, data=DIFFERENT if compared.difference else NOT_COMPARED))
         doubt = unequal_data(compared, self.request.user_cluster, replica, self._journal.kept)
         if compared.difference:
             self.fail(Outcome.LEFT_INCOMPLETE, Failure.of(doubt, reason))

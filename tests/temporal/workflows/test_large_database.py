@@ -30,7 +30,7 @@ def large(scripted, compared, *, in_place):
 async def test_equal_members_let_the_run_delete_the_old_data(scripted, in_place):
     script = large(scripted, DataCompared(is_equal=True), in_place=in_place)
     result = await scripted.run()
-    assert (result.outcome, result.kept) == (Outcome.REPLACED, [])
+    assert (result.outcome, result.kept, result.etcd.data) == (Outcome.REPLACED, [], "")
     assert script.inputs["clean_data_directory"]["sets_aside"]
     last = ["verify_replacement", "compare_members", "delete_old_data", "delete_replacement_record"]
     assert script.calls[-4:] == last
@@ -43,6 +43,8 @@ async def test_a_difference_keeps_the_old_data_and_fails_the_run(scripted, in_pl
     assert (result.outcome, result.kept) == (Outcome.LEFT_INCOMPLETE, [KEPT])
     assert script.calls[-2:] == ["compare_members", "delete_replacement_record"]
     assert f"a key differs; the old data stays in {KEPT.source}" in result.reason
+    assert result.situation.state == "3 of 3 voters serve, but their data is different"
+    assert "healthy" not in result.situation.members.values()
     assert result.situation.remedy[0].action.startswith("find out which survivor has the right data")
 
 
@@ -56,6 +58,7 @@ async def test_an_unfinished_comparison_keeps_the_old_data_and_claims_no_health(
         False,
     )
     assert f"time is up; the old data stays in {KEPT.source}" in result.reason
+    assert result.situation.state == "3 of 3 voters serve, but their data is not compared"
     assert result.situation.remedy[0].commands == ["replace-etcd diagnose --user-cluster user-cluster-1"]
 
 
