@@ -126,7 +126,7 @@ def has_same_template(own: Pod, stopped: Pod) -> bool:
 
 def is_outdated(learner: Pod, own: Pod) -> bool:
     """Whether the pod template has changed since the learner Pod was made; False if that Pod does not say."""
-    return learner.annotations.get(MADE_FROM) not in (None, own.labels[REVISION])
+    return learner.annotations.get(MADE_FROM) not in (None, own.revision)
 
 
 def _skipping_scripts(etcd: Container, member_id: str) -> Container:
