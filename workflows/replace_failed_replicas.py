@@ -127,13 +127,15 @@ class ReplaceFailedReplicas(TakesAnswers):
         return self._worst_outcome(), reason
 
     def _worst_outcome(self) -> Outcome:
-        """A run that was abandoned has replicas without an outcome: a child may hold, and others never start."""
+        """Some replicas have no outcome: a child may hold, others never start, or somebody else's run has them."""
         replicas = self._replicas
         of_ended = worst_outcome(replicas.state.replicas)
         if replicas.held:
             outcome = Outcome.LEFT_INCOMPLETE
         elif replicas.at(Stage.PLANNED) and of_ended is Outcome.REPLACED:
             outcome = Outcome.REFUSED
+        elif replicas.at(Stage.ALREADY_RUNNING) and of_ended is Outcome.REPLACED:
+            return Outcome.REFUSED if versions.other_run_is_no_success() else of_ended
         else:
             return of_ended
         return outcome if outcome is not of_ended and versions.abandoned_run_is_no_success() else of_ended

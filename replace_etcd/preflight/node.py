@@ -129,9 +129,20 @@ def find_node(
     # Somebody else's cordon does not hinder a move, except on a dead node that the runbook has to cordon itself.
     if may_move and has_foreign_cordon(node) and (node.is_ready or not procedure.model.cordons_node):
         return Judged(ReplicaNode(node), checks)
-    may_be_ours = procedure.model.cordons_node and resumption.is_half_done and not is_scheduled
+    may_be_ours = procedure.model.cordons_node and _is_begun_by_hand(resumption) and not is_scheduled
     found, verdicts = check_cordon(node, may_be_ours=may_be_ours)
     return Judged(found, [*checks, *verdicts])
+
+
+def _is_begun_by_hand(resumption: Resumption) -> bool:
+    """Whether a person has begun the runbook, and no run that continues it has ended.
+
+    Only then may a cordon without our annotation belong to the replacement: a run annotates its own cordon.
+    """
+    record, target = resumption.unfinished.record, resumption.unfinished.target
+    if record is None:
+        return resumption.is_half_done
+    return record.outcome is None and target is not None and target.cordon_is_ours
 
 
 def _any_node_of_volumes(around: Surroundings) -> str:

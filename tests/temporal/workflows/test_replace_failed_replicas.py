@@ -304,7 +304,9 @@ async def test_a_replacement_that_somebody_else_has_started_is_left_alone(whole)
     while "already_running" not in [each["stage"] for each in await run.query("replicas")]:
         pass
     whole.script.release("claim_replacement_record")
-    assert (await run.result()).outcome is Outcome.REPLACED
+    result = await whole.failed(run)
+    assert (result.outcome, result.counts["already_running"]) == (Outcome.REFUSED, 1)
+    assert result.counts["replaced"], "the other members are replaced all the same"
     await other.result()
 
 

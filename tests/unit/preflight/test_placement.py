@@ -173,6 +173,26 @@ async def test_node_is_not_taken_from_the_record_of_another_replica():
     assert own.name == "node-9"
 
 
+ADOPTED = TARGET.model_copy(update={"cordon_is_ours": True})
+
+
+@pytest.mark.parametrize(
+    ("found", "is_adopted"),
+    [
+        pytest.param(None, True, id="runbook begun by hand"),
+        pytest.param(record(Phase.CLEANING, target=ADOPTED), True, id="run that continues that runbook"),
+        pytest.param(record(Phase.CLEANING, target=ADOPTED, outcome="left_incomplete"), False, id="after it"),
+        pytest.param(record(Phase.ADDING, target=TARGET), False, id="held run"),
+    ],
+)
+async def test_cordon_without_our_annotation_is_adopted_only_from_a_runbook_begun_by_hand(found, is_adopted):
+    cordoned = node("node-2")
+    cordoned["spec"]["unschedulable"] = True
+    around = await around_unscheduled("kube-etcd-1", "node-2", [cordoned], found)
+    own, checks = find_node(POD, PlannedRunbook(), around, Resumption(Unfinished(found), True), None)
+    assert (own.cordon_is_ours, any_refusal(checks)) == (is_adopted, not is_adopted)
+
+
 @pytest.mark.parametrize("consent", [True, False])
 async def test_deleted_node_is_refused_unless_a_new_volume_is_requested(consent):
     """The node's pod is gone as well, so only the volume's affinity identifies the node."""

@@ -129,6 +129,11 @@ CASES = cases(
                 )
             )
         ],
+        "only that one is not replaced": [
+            results(
+                find_running_replacements=RunningReplacements(run_ids={"a": "1"}, replicas={"a": REPLICA})
+            )
+        ],
         "all need a restore": [
             results(survey_etcd=surveyed("a", replacement=Replacement.RESTORE, failure=None, why="no quorum"))
         ],
