@@ -126,6 +126,7 @@ class _Lab:
                     env=importable_environment(),
                     pass_fds=(*descriptors, self._claim),
                     start_new_session=True,
+                    umask=0o022,  # a node's: containers run as other users, and must be able to read their images
                 )
         finally:
             listener.close()

@@ -21,7 +21,7 @@ _OF_PROGRAMS = re.compile(
     r"|(?:\w+ )?[\d:.]{8,12} +(?:INFO|WARN|ERROR|DEBUG) +==> |replace-etcd does not run "
     r"|[\w./-]+: (?:line )?\d+: .*(?:: |Killed|Terminated|Aborted|Segmentation)"
 )
-"""A crash of a Go program, a line of bitnami's scripts or of our wrapper, and an error of the shell itself."""
+"""A crash of a Go program, a line of a chart's logger or of our wrapper, and an error of the shell itself."""
 
 _MARKED = re.compile(r"\++(?![-+=]|$)")
 """The beginning of a trace with the default `PS4` of any shell, or with another that begins with a plus sign."""

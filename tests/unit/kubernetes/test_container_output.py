@@ -3,17 +3,19 @@
 import json
 import shutil
 import subprocess
+from contextlib import asynccontextmanager
 
 import pytest
 from aiohttp import web
+from aiohttp.test_utils import RawTestServer
 
 from replace_etcd.diagnosis.evidence.etcd_log import is_etcd_log, last_error, read_log
+from replace_etcd.kubernetes.client.admin_cluster import Configuration, KubernetesCluster
 from replace_etcd.kubernetes.client.responses import cluster_error, command_result
 from replace_etcd.kubernetes.cluster import EVENT, POD
 from replace_etcd.models.errors import CommandFailed
 from replace_etcd.runtime.shell_traces import without_traces
 from tests.unit.diagnosis.real_logs import LOGS, RELEASES
-from tests.unit.kubernetes.test_repeated_reads import client_of
 
 SECRET = "Zq7hunter"
 ERROR = "the volume needs a setup"
@@ -65,7 +67,8 @@ def pod(command=("/start.sh",), message="", **container):
     }
 
 
-def api_server(manifest, log="", event=""):
+@asynccontextmanager
+async def api_server(manifest, log="", event=""):
     async def handle(request):
         if request.path.endswith("/log"):
             return web.Response(
@@ -78,7 +81,12 @@ def api_server(manifest, log="", event=""):
             return web.json_response({}, status=403)
         return web.json_response({"items": [manifest]} if request.path.endswith("/pods") else manifest)
 
-    return client_of(handle)
+    async with RawTestServer(handle) as server:
+        cluster = KubernetesCluster(Configuration(host=f"http://127.0.0.1:{server.port}"))
+        try:
+            yield cluster
+        finally:
+            await cluster.close()
 
 
 async def log_of(log, manifest, lines=100):
