@@ -1,8 +1,8 @@
 """Runs services of `docker-compose.yml` without an engine: with their users, variables and entry points.
 
-All services share one network namespace. Its address 127.0.0.2 stands for the address of a container, because a server
-that listens only on 127.0.0.1 does not answer there. Caddy is the pinned release. Temporal's development server stands
-in for the programs of Temporal's images, and listens where those programs would.
+All services share one network namespace, whose address `CONTAINER` stands for the address of a container. Caddy is the
+pinned release. Temporal's development server stands in for the programs of Temporal's images, and listens where those
+programs would.
 """
 
 import asyncio
@@ -26,7 +26,7 @@ from tests.support.repository.documents import ROOT
 from tests.support.waiting import until
 
 OWNER, API_OWNER, STRANGER = 1001, 1002, 1003
-CONTAINER = "127.0.0.2"
+CONTAINER = "192.0.2.1"
 LISTENING = "0A"
 LOOPBACK = "0100007F"
 
@@ -137,7 +137,9 @@ def _start(stack: ExitStack, command: list[str], stdout: int | None = None) -> s
 def _hold_namespaces(stack: ExitStack, folder: Path) -> int:
     """Start the process whose end also ends every process of the host."""
     (folder / "hosts").write_text(f"127.0.0.1 localhost\n{CONTAINER} temporal\n")
-    prepare = f"{system_program('ip')} link set lo up && mount --bind {folder}/hosts /etc/hosts"
+    ip = system_program("ip")
+    network = f"{ip} link set lo up && {ip} address add {CONTAINER} dev lo"
+    prepare = f"{network} && mount --bind {folder}/hosts /etc/hosts"
     unshare = ["unshare", "--net", "--mount", "--pid", "--kill-child"]
     holder = _start(
         stack, [*unshare, "sh", "-c", f"{prepare} && echo && exec sleep infinity"], subprocess.PIPE

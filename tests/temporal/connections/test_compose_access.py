@@ -4,6 +4,7 @@ Each port is tried at the container's address, which is also where an engine for
 """
 
 import json
+import re
 import shlex
 import subprocess
 import sys
@@ -11,6 +12,7 @@ from collections.abc import Iterator
 
 import pytest
 
+from tests.support.repository.compose import environment_of
 from tests.support.repository.compose_host import API_OWNER, CONTAINER, OWNER, STRANGER, Host, running_compose
 
 pytestmark = [pytest.mark.tier("ci"), pytest.mark.needs("caddy", "curl", "mounts", "namespaces")]
@@ -21,6 +23,15 @@ WORKFLOWS = "api/v1/namespaces/default/workflows"
 NEW_RUN = shlex.quote(json.dumps({"workflowType": {"name": "Any"}, "taskQueue": {"name": "any"}}))
 STATUS = "curl --silent --output /dev/null --write-out '%{http_code}'"
 NO_ANSWER = "000"
+WORKERS_CHECK = """
+import asyncio
+from replace_etcd.temporal import access_control, service
+
+async def check():
+    await access_control.require(await service.connect())
+
+asyncio.run(check())
+"""
 OWN_CERTIFICATE = (
     "openssl req -x509 -newkey rsa:2048 -nodes -subj '/CN=replace-etcd client' -keyout ~/key -out ~/crt"
 )
@@ -146,6 +157,15 @@ def test_a_service_connects_as_its_own_user(host: Host, service: str, user: int)
     command = host.as_service(service, "sh", "-ec", f"id -u; temporal workflow describe -w {RUN}")
     done = subprocess.run(command, capture_output=True, text=True, check=False)
     assert (done.returncode, done.stdout.split()[0]) == (0, str(user)), done.stderr
+
+
+def test_the_worker_accepts_this_temporal_without_a_setting(host: Host) -> None:
+    environment = environment_of("worker")
+    assert "REPLACE_ETCD_TEMPORAL_IS_PROTECTED" not in environment
+    names = [name for name in environment if re.match("TEMPORAL_(ADDRESS|TLS)", name)]
+    settings = " ".join(f"{name}={host.mounted(environment[name])}" for name in names)
+    done = host.run(0, f"{settings} {sys.executable} -c '{WORKERS_CHECK}'")
+    assert done.returncode == 0, done.stderr
 
 
 def test_the_server_stops_when_its_proxy_has_exited(host: Host) -> None:
