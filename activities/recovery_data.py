@@ -23,6 +23,7 @@ from replace_etcd.kubernetes.edits.scale import size_of, with_size
 from replace_etcd.kubernetes.edits.stateful_set import pods_of
 from replace_etcd.kubernetes.pods.kept_data import recoveries_of
 from replace_etcd.models import changed
+from replace_etcd.models.data_volume import HostPath
 from replace_etcd.models.errors import (
     CommandFailed,
     NoProgress,
@@ -64,9 +65,10 @@ from replace_etcd.recovery.answers import (
     with_quorum,
     without_outside_leader,
 )
+from replace_etcd.recovery.equal_data import check_equal_data
 from replace_etcd.recovery.etcd_files import identity
 from replace_etcd.recovery.held_back.plan import pods_to_start, with_held_back_pods
-from replace_etcd.recovery.kept_data.plan import plan_deletion, plan_undo
+from replace_etcd.recovery.kept_data.plan import check_other_etcd, plan_deletion, plan_undo
 from replace_etcd.recovery.kept_data.verdicts import must_all_serve
 from replace_etcd.recovery.need import action_instead
 from replace_etcd.recovery.peer_urls.plan import DnsNames, check_hooks
@@ -78,6 +80,7 @@ from replace_etcd.recovery.restore.part import Restore, restore_in, with_restore
 from replace_etcd.recovery.restore.plan import check_kept_source, check_need
 from replace_etcd.recovery.restore.postponed_copy import postponed_copy
 from replace_etcd.recovery.restore.renaming import renaming_of_followers, renaming_of_volumes
+from replace_etcd.recovery.restore.replacement_snapshot import check_snapshot_of_replacement
 from replace_etcd.recovery.restore.restored_data import copy_to_worker, prepare_volumes
 from replace_etcd.recovery.restore.source import Reader, file_of
 from replace_etcd.recovery.restore.source_snapshot import save_snapshots
@@ -147,6 +150,7 @@ class RecoverySourceActivities(RecoveryActivities):
             checks += check_hooks(target, [*statuses]) if target.renaming else []
             if restore.source is None:
                 checks += check_kept_source(target, wanted, await _kept_directories(volumes))
+            checks += await check_snapshot_of_replacement(tools, target, request) if is_planning else []
             checks += check_v2_keys([pod for pod, data in files.items() if data.log.has_v2_keys])
             if restore.source and not any_refusal(checks):
                 target, snapshot_checks = await save_snapshots(target, request, examination, volumes)
@@ -242,8 +246,8 @@ class RecoverySourceActivities(RecoveryActivities):
 
     @step(
         "look for the data that runs have kept",
-        start_to_close_timeout=timedelta(minutes=5),
-        schedule_to_close_timeout=timedelta(minutes=10),
+        start_to_close_timeout=MONTH,
+        retry_for=timedelta(minutes=10),
         interruptible=True,
         only_reads=True,
     )
@@ -260,7 +264,17 @@ class RecoverySourceActivities(RecoveryActivities):
             else:
                 listings = await gather(*(volume.list_kept() for volume in volumes))
                 target, checks = plan_deletion(target, [entry for listing in listings for entry in listing])
+                checks += [] if any_refusal(checks) else await self._check_deletion(target, volumes)
         return TargetUpdated(target=target, checks=checks, note=checks[0].evidence)
+
+    async def _check_deletion(self, target: RecoveryTarget, volumes: Sequence[MemberVolume]) -> list[Check]:
+        """Check that the kept data belongs to this etcd, and that no difference between the members needs that data."""
+        checks = []
+        for volume in volumes:
+            if isinstance(volume.member.volume, HostPath):
+                checks += check_other_etcd(target, volume.name, (await search(volume, ())).logs)
+        danger = "the kept data may show which member is right"
+        return checks or await check_equal_data(self._tools, target, target.member_pods, danger)
 
     @step(
         "search the volumes for earlier data",

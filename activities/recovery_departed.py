@@ -61,6 +61,7 @@ from replace_etcd.models.steps import LeftInPlace, StepResult
 from replace_etcd.observation.observe import read_objects
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.recovery.answers import ANSWER_SECONDS, read_stateful_set
+from replace_etcd.recovery.equal_data import check_equal_data
 from replace_etcd.recovery.members.examination import examine_learners
 from replace_etcd.recovery.members.operations import (
     ask_voters,
@@ -131,11 +132,15 @@ class RecoveryDepartedActivities(RecoveryActivities):
             target = target.with_members([volume.member for volume in volumes])
             target = changed(target, candidates=[*candidates], serving_revision=revision)
             data_check = check_data(target)
-            health = await read_health(self._survivors, target, addition.voters, listed_by=addition.voters)
+            voters = addition.voters
+            health = await read_health(self._survivors, target, voters, listed_by=voters, with_data=False)
             if problems := [*filter(None, [health.why_silent]), *health.unanswered]:
                 raise NotYet(Failure.of(*problems))
             objects = await read_objects(tools, await read_stateful_set(tools, target))
             target, learner_checks = await examine_learners(tools, objects, target, health)
+            learner_checks += await check_equal_data(
+                tools, target, voters, "the new members could copy wrong data"
+            )
         return TargetUpdated(
             target=target, checks=[data_check, *learner_checks], note=f"the voters are at revision {revision}"
         )

@@ -255,18 +255,17 @@ def check_taints(pod: Pod, node: Node) -> list[Check]:
 
 
 def _check_voters(health: ClusterHealth, *, allows_full: bool) -> list[Check]:
-    """Check that the voters have no alarm and no difference in their data, and that their etcd supports learners.
+    """Check that the voters have no alarm, and that their etcd supports learners.
 
     `allows_full` accepts the alarm NOSPACE, which a repair disarms only after its restarts.
     """
     alarms = [alarm for alarm in health.alarms or [] if not (allows_full and alarm.alarm == NOSPACE)]
-    problems = [*map(str, alarms), *filter(None, [health.difference])]
+    problems = [*map(str, alarms)]
     remedy = Remedy.of(
         ["fix this problem first, as ", ours("diagnose"), " advises"],
         why="a new member would copy the problem",
     )
-    evidence = problems or f"no alarm, and {health.comparison}"
-    checks = [Check.require("the voters", not problems, evidence, remedy)]
+    checks = [Check.require("the voters", not problems, problems or "no alarm", remedy)]
     version = health.versions[0]
     if version_tuple(version)[:2] < LEARNERS_SINCE:
         checks.append(Check.refuse("learners", f"etcd {version} has no learners", "add the members by hand"))

@@ -1,8 +1,23 @@
 """No recovery destroys data of which no other copy is known."""
 
+import pytest
+
+from replace_etcd.etcd import keyspace
+from replace_etcd.kubernetes.objects import Pod
+from replace_etcd.kubernetes.pods.gate import SCRATCH_VOLUME
+from replace_etcd.kubernetes.pods.utility_pod import SCRATCH
+from replace_etcd.models import changed
+from replace_etcd.models.data_volume import HostPath
+from replace_etcd.models.kept_data import KeptDirectory
+from replace_etcd.models.recovery import Loss, RecoveryRequest
+from replace_etcd.recovery.equal_data import check_equal_data
+from replace_etcd.recovery.kept_data.plan import check_other_etcd
 from replace_etcd.recovery.repair.plan import checks_of
+from replace_etcd.recovery.restore.replacement_snapshot import check_snapshot_of_replacement
 from replace_etcd.settings import Settings
+from tests.support.etcd.scripted_etcd import NAMES, ScriptedEtcd
 from tests.unit.diagnosis.installed import Installed, full, repair_for
+from tests.unit.recovery.targets import copy, target
 
 
 def test_history_is_discarded_only_after_a_snapshot(tmp_path):
@@ -10,3 +25,74 @@ def test_history_is_discarded_only_after_a_snapshot(tmp_path):
     for directory, refusals in ((None, ["snapshot"]), (tmp_path, [])):
         checks = checks_of(observed, repair_for(observed), [], Settings(snapshot_dir=directory))
         assert [check.name for check in checks if check.verdict == "refuse"] == refusals
+
+
+async def verdicts_on_data(etcd):
+    checks = await check_equal_data(etcd.tools(), target(), [NAMES[0], NAMES[2]], "it matters")
+    return [(check.verdict, check.evidence) for check in checks]
+
+
+async def test_members_with_equal_hashes_have_equal_data():
+    assert await verdicts_on_data(ScriptedEtcd()) == [("ok", "equal hashkv")]
+
+
+@pytest.mark.parametrize("fault", [{"hash": 1}, {"answers": False}])
+async def test_member_that_differs_or_does_not_answer_is_refused(fault):
+    etcd = ScriptedEtcd()
+    vars(etcd.members[2]).update(fault)
+    ((verdict, _),) = await verdicts_on_data(etcd)
+    assert verdict == "refuse"
+
+
+async def test_sample_that_agrees_is_not_equality(monkeypatch):
+    async def out_of_time(_etcd, _place, _statuses, sample, **_):
+        return sample
+
+    monkeypatch.setattr(keyspace, "compare_every_key", out_of_time)
+    etcd = ScriptedEtcd()
+    etcd.members[2].database_bytes = 2**30
+    ((verdict, evidence),) = await verdicts_on_data(etcd)
+    assert (verdict, "sample" in evidence) == ("refuse", True)
+
+
+@pytest.mark.parametrize(
+    ("data_path", "log", "is_refused"),
+    [
+        ("data", "other/member/wal", True),
+        ("data", "member/wal", True),
+        (".", "events/member/wal", True),
+        ("etcd/main", "etcd/events/member/wal", True),
+        ("etcd/main", "elsewhere/data/member/wal", False),
+        ("data", ".replace-etcd-old-a1-history/member/wal", False),
+        ("etcd/main", "etcd/.replace-etcd-recovery-etcd-0/t/old/member/wal", False),
+    ],
+)
+def test_kept_data_is_not_deleted_beside_another_etcd(data_path, log, is_refused):
+    member = changed(target().members[0], volume=HostPath(path="/srv"), data_path=data_path)
+    planned = target(members=[member], to_delete=[KeptDirectory(pod="etcd-0", path=".replace-etcd-old-a1")])
+    own = f"{data_path}/member/wal".removeprefix("./")
+    assert [check.verdict for check in check_other_etcd(planned, "etcd-0", [own, log])] == [
+        "refuse"
+    ] * is_refused
+
+
+@pytest.mark.parametrize(
+    ("loss", "named", "has_snapshot", "is_refused"),
+    [
+        (Loss(damaged="etcd-0"), None, True, True),
+        (Loss(unread=["etcd-0", "etcd-2"]), None, True, True),
+        (Loss(emptied=["etcd-0", "etcd-1"]), None, True, True),
+        (Loss(unread=["etcd-2"], emptied=["etcd-1"]), None, True, False),
+        (Loss(damaged="etcd-0"), "etcd-0", True, False),
+        (Loss(damaged="etcd-0"), None, False, False),
+    ],
+)
+async def test_restore_of_doubtful_data_deletes_no_snapshot(loss, named, has_snapshot, is_refused):
+    etcd = ScriptedEtcd()
+    mounts = [{"name": SCRATCH_VOLUME, "mountPath": SCRATCH}] * has_snapshot
+    etcd.objects["pods", "etcd-1-learner"] = Pod(
+        {"spec": {"containers": [{"name": "etcd", "volumeMounts": mounts}]}}
+    )
+    request = RecoveryRequest(user_cluster="tenant", source=named)
+    checks = await check_snapshot_of_replacement(etcd.tools(), target(source=copy(0, 9), loss=loss), request)
+    assert [check.verdict for check in checks] == ["refuse"] * is_refused

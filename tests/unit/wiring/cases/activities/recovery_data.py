@@ -1,7 +1,7 @@
 """The cases of the steps in `activities/recovery_data.py`."""
 
 from replace_etcd.kubernetes.cluster import POD
-from replace_etcd.models.data_volume import EmptyDir
+from replace_etcd.models.data_volume import EmptyDir, HostPath
 from replace_etcd.models.errors import PreconditionFailed
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.recovery import Action, Procedure, Renaming
@@ -64,6 +64,7 @@ EXAMINATION = {
     "pods_to_start": None,
     "check_need": verdict("need"),
     "check_hooks": verdict("hooks"),
+    "check_snapshot_of_replacement": verdict("snapshot of a replacement"),
     "check_v2_keys": verdict("v2 keys"),
     "save_snapshots": unchanged_with("snapshots", 0),
     "postponed_copy": None,
@@ -110,8 +111,15 @@ CASES = [
             {"MemberVolume.list_kept": ["old"], "MemberVolume.kept_data": {}},
             plan_deletion=unchanged_with("deletion", 0),
             plan_undo=unchanged_with("undo", 0),
+            check_equal_data=verdict("equal data"),
         ),
-        also={"for an undo": [undo]},
+        also={
+            "for an undo": [undo],
+            "a volume is a hostPath": [
+                member_is(FIRST, volume=HostPath(path="/srv")),
+                answers(search=Named("searched", logs=["a log"]), check_other_etcd=verdict("other etcd")),
+            ],
+        },
     ),
     *cases(
         "search_for_earlier_data",

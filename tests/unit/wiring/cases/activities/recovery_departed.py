@@ -86,6 +86,7 @@ CASES = [
             {"Survivors.run": DONE},
             read_health=HEALTH,
             check_data=verdict("data")[0],
+            check_equal_data=verdict("equal data"),
             examine_learners=unchanged_with("learners", 2),
         ),
         also={
