@@ -1,4 +1,4 @@
-"""The manifest of the utility Pod, for the steps and for the manual instructions in the record; no I/O."""
+"""The manifest of the utility Pod; no I/O."""
 
 import posixpath
 from collections.abc import Sequence
@@ -213,7 +213,7 @@ def common_container_fields(target: Target, settings: Settings) -> Object:
         "imagePullPolicy": "IfNotPresent",  # with the tag `latest`, the default would always need the registry
         "command": ["/bin/sh", "-c", SLEEP_UNTIL_TERM],
         **unused_probes(),
-        "readinessProbe": SHELL_ANSWERS,  # the script by hand and workers of 0.4.0 wait for ContainersReady
+        "readinessProbe": SHELL_ANSWERS,  # workers of 0.4.0 wait for ContainersReady
         **({"securityContext": context} if context else {}),
         **({"resources": target.resources} if target.resources else {}),
     }
