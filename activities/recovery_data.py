@@ -274,7 +274,7 @@ class RecoverySourceActivities(RecoveryActivities):
             if isinstance(volume.member.volume, HostPath):
                 checks += check_other_etcd(target, volume.name, (await search(volume, ())).logs)
         danger = "the kept data may show which member is right"
-        return checks or await check_equal_data(self._tools, target, target.member_pods, danger)
+        return [*checks, *await check_equal_data(self._tools, target, target.member_pods, danger)]
 
     @step(
         "search the volumes for earlier data",

@@ -7,12 +7,11 @@ differ, the old data is the only evidence of which survivor is right.
 from collections.abc import Sequence
 from functools import partial
 
-from replace_etcd.etcd.client import EtcdClient
+from replace_etcd.etcd.client import EtcdClient, Place
 from replace_etcd.etcd.command_results import answer_of
 from replace_etcd.etcd.health import read_statuses
 from replace_etcd.etcd.keyspace import compare_in_full
 from replace_etcd.models.steps import DataCompared
-from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.steps.toolbox import Toolbox
 
 TRIES = 3
@@ -20,7 +19,7 @@ BASE_SECONDS = 120
 """The time limit of a comparison, apart from the time that each member may take to read its database."""
 
 
-async def compare_pods(tools: Toolbox, target: ReplacementTarget, pods: Sequence[str]) -> DataCompared:
+async def compare_pods(tools: Toolbox, target: Place, pods: Sequence[str]) -> DataCompared:
     """Compare all data of these pods' members, without blocking their clients. A failed request does not raise."""
     etcd = EtcdClient(tools)
     health = await read_statuses(etcd, target, pods, tries=TRIES)
