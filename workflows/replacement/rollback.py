@@ -38,7 +38,12 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.situation import Situation
     from replace_etcd.models.steps import EarlierChanges
     from replace_etcd.models.target import ReplacementTarget
+    from replace_etcd.models.variants import ON_DELETE
     from replace_etcd.runs.situations import as_reason, dead_node, held, quoted_reason
+
+EDIT_RESTARTS = (
+    "set updateStrategy to OnDelete before any edit of the pod template, or a rollout restarts a survivor"
+)
 
 
 class Rollback(Holds):
@@ -108,7 +113,11 @@ class Rollback(Holds):
         return [*stays, await self._compensations.leave_safe_state(removed=removed)]
 
     def _question(self, failure: Failure, stays: Sequence[Statement]) -> Situation:
-        return held(failure, [*stays, self._snapshot_copy.whereabouts])
+        target = self._steps.target
+        may_roll_out = not target.procedure.uses_template and target.update_strategy != ON_DELETE
+        # A remedy that leads to an edit has the command that stops rollouts. Any other repair may be an edit, too.
+        caution = EDIT_RESTARTS if may_roll_out and not failure.remedies else ""
+        return held(failure, [*stays, caution, self._snapshot_copy.whereabouts])
 
     async def _record_hold(self, question: Situation) -> None:
         await self._steps.run_compensation(Hold.note_hold, **reason_fields(quoted_reason(question)))

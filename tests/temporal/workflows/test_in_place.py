@@ -64,7 +64,8 @@ async def test_a_run_that_is_left_after_the_removal_keeps_the_pod_held(in_place)
 )
 async def test_a_hold_names_the_finalizer_only_before_the_hand_over(in_place, step, is_held):
     handle = await held(in_place, step)
-    stays = (await asked(handle)).situation.stays[-1]
+    *_, stays, caution = (await asked(handle)).situation.stays
+    assert caution.startswith("set updateStrategy to OnDelete before any edit")
     assert ("a finalizer keeps" in stays, "handed back" in stays) == (is_held, not is_held)
     await handle.execute_update("resolve", {"choice": "abandon", "by": "ann"})
     await in_place.failure(handle)

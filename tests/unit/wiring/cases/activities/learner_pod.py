@@ -66,6 +66,7 @@ CASES = [
                 ),
             ],
             "a retry": [attempt(2), our_pod(LEARNER_POD, "uid-learner")],
+            "the template has changed": [our_pod(LEARNER_POD, "uid-learner"), answers(is_outdated=True)],
             "the Pod was used": [
                 target(is_removed=True),
                 removed,
