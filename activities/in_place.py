@@ -28,6 +28,7 @@ from replace_etcd.kubernetes.held_back_pods import create_held_back_pods, withou
 from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.kubernetes.shapes.disaster_recovery import DELETES, may_be_on
 from replace_etcd.membership.failed_pod_release import why_kept_stopped
+from replace_etcd.membership.failed_pod_stop import must_lose_nothing_by_stop
 from replace_etcd.membership.learner_pod import becomes_voter, hand_over
 from replace_etcd.models.commands import ours
 from replace_etcd.models.errors import (
@@ -84,6 +85,7 @@ class InPlaceActivities(Activities):
                 )
             for other in target.each_replica[1:]:
                 await self._survivors.must_not_have_recovered(other, seconds=LAST_PROBE_SECONDS)
+            await must_lose_nothing_by_stop(self._tools, attempt, target)
             await gather(*(self._keep_stopped(attempt, failed) for failed in target.each_replica))
         return StepResult(note=f"the finalizer {stopped_pod.FINALIZER} keeps the pod")
 

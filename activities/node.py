@@ -39,8 +39,10 @@ from replace_etcd.kubernetes.edits.out_of_service import taint_holders
 from replace_etcd.kubernetes.edits.patches import added, guarded_patch
 from replace_etcd.kubernetes.objects import Node, Pod
 from replace_etcd.kubernetes.placement.nodes import is_planned_node
+from replace_etcd.kubernetes.pods.utility_pod import mounts_data
 from replace_etcd.kubernetes.waits import until_gone
 from replace_etcd.membership.failed_pod_release import why_kept_stopped
+from replace_etcd.membership.failed_pod_stop import must_lose_nothing_by_hook, must_lose_nothing_by_stop
 from replace_etcd.models import changed
 from replace_etcd.models.errors import (
     ClusterError,
@@ -237,6 +239,8 @@ class NodeActivities(Activities):
         probe is needed. Raises `Recovered` if the member answers, and `PreconditionFailed` if a survivor fails.
         """
         target = input.target
+        if not target.is_stopped_before_removal and mounts_data(target):
+            await must_lose_nothing_by_hook(self._tools, target)
         left = await seconds_to_watch(self._tools, input, began=time.monotonic()) - LEFT_TO_EVICTION_SECONDS
         if target.is_proved_wrong:
             await self._survivors.must_be_healthy(target)
@@ -269,6 +273,7 @@ class NodeActivities(Activities):
         target, began = input.target, time.monotonic()
         async with fenced(self._tools, input, defer=True) as attempt:
             await self._check_before_eviction(input, began)
+            await must_lose_nothing_by_stop(self._tools, attempt, target)
             eviction = await evict_until_decided(
                 partial(self._evict, attempt, target),
                 partial(self._survivors.must_not_have_recovered, target, seconds=LAST_PROBE_SECONDS),

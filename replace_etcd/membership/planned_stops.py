@@ -11,6 +11,7 @@ from replace_etcd.diagnosis.changes.untried import (
     untried_config_map,
     working_members,
 )
+from replace_etcd.diagnosis.evidence.hooks import REMOVES
 from replace_etcd.diagnosis.evidence.pending_changes import edited_template
 from replace_etcd.diagnosis.recovery_checks import check_rollout_before_addition
 from replace_etcd.diagnosis.repair.decision import WITHOUT_HOOK, pods_that_may_restart
@@ -137,6 +138,8 @@ async def why_not_all_can_stop(tools: Toolbox, target: RecoveryTarget, *, has_qu
     if not (running and stateful_set.replicas):  # an earlier attempt may have begun the stop
         return None
     serves = has_quorum and len(running) >= quorum(target.voters)
+    if serves and (failure := await _why_hooks_end_old_cluster(tools, target, stateful_set, pods)):
+        return failure
     repair = target.repair or Repair(sentence="")
     return await why_successors_cannot_start(
         tools,
@@ -146,6 +149,27 @@ async def why_not_all_can_stop(tools: Toolbox, target: RecoveryTarget, *, has_qu
         start=Start.IN_SAME_POD if target.keeps_pods else Start.ON_SAME_NODE,
         starts_containers=serves,
     )
+
+
+async def _why_hooks_end_old_cluster(
+    tools: Toolbox, target: RecoveryTarget, stateful_set: StatefulSet, pods: Sequence[Pod]
+) -> Failure | None:
+    """Return a failure if the hooks would remove their members from a serving etcd, and may then delete their data.
+
+    A recovery undoes only what Bitnami's scripts do. After a renaming, it ends etcd before the hooks run.
+    """
+    if target.has_start_scripts or target.renaming or target.keeps_pods or not target.has_pre_stop_hook:
+        return None
+    for pod in pods:
+        if REMOVES in (await read_hooks(tools, target, stateful_set, pod)).removing_hooks:
+            cause = (
+                f"the preStop hook of {pod.name} {REMOVES}, and no rollback could undo what that hook does"
+            )
+            remedy = Remedy.of("take the hook out of the pod template, with updateStrategy OnDelete")
+            return Failure(
+                cause=cause, remedies=[remedy.then("replace the members one at a time").then_start_again()]
+            )
+    return None
 
 
 def pods_to_restart(target: RecoveryTarget, repair: Repair, outdated: Sequence[str]) -> list[str]:

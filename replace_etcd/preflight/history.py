@@ -60,12 +60,11 @@ def as_compared(target: ReplacementTarget, trial: VolumeTrial, compared: Compare
     If the volume has writes that the survivors lack, a person has to decide: raise `PreconditionFailed`. After a
     removal such data is kept instead, and `NoProgress` is raised if it cannot be kept.
     """
+    must_not_be_only_copy(target, compared)
     comparison = compared.comparison
     replica = target.replica
     if comparison.has_more(replica):
-        evidence = f"{replica} has data that the survivors lack ({comparison.why})"
-        if not (target.is_removed or target.follows_earlier_removal):
-            raise PreconditionFailed(_question(target, evidence, compared))
+        evidence = _has_more(target, compared)
         if trial.has_room_to_keep and _has_place(target):
             return _kept(target, evidence)
         evidence += f", and {NO_PLACE}. Make room on it, or abandon this run and decide"
@@ -77,6 +76,18 @@ def as_compared(target: ReplacementTarget, trial: VolumeTrial, compared: Compare
     if trial.has_room_to_defragment and _has_place(target):
         return _kept(target, evidence)
     return OldHistory(False, Check.warn(OLD_HISTORY, f"{evidence}; {_obstacle(target)}"), needs_copy=True)
+
+
+def must_not_be_only_copy(target: ReplacementTarget, compared: Compared) -> None:
+    """Before the first removal, leave the decision to a person if the volume has writes that the survivors lack."""
+    if compared.comparison.has_more(target.replica) and not (
+        target.is_removed or target.follows_earlier_removal
+    ):
+        raise PreconditionFailed(_question(target, _has_more(target, compared), compared))
+
+
+def _has_more(target: ReplacementTarget, compared: Compared) -> str:
+    return f"{target.replica} has data that the survivors lack ({compared.comparison.why})"
 
 
 def as_copied(old: OldHistory, copy: str) -> OldHistory:

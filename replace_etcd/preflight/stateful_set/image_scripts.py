@@ -240,8 +240,8 @@ def _check_hook(
             consequence += ", and the new pod, which cannot be restarted, stays without the hook"
     if not resumption.is_removed and procedure.model.stops_pod_before_removal(volume.kind):
         consequence += (
-            f". Stopping {replica} still runs the hook,"
-            " so the failed member may be removed before the snapshot"
+            f". If stopping {replica} runs the hook, its data is compared first,"
+            " and a rollback leaves that pod stopped"
         )
     return Judged(start, [Check.warn(HOOK, [evidence, consequence])])
 

@@ -86,6 +86,16 @@ async def test_plans_refuse_the_hook_that_the_guard_would_refuse(made):
     assert [(check.verdict, words in check.evidence) for check in checks] == [("refuse", True)] * 2
 
 
+@pytest.mark.parametrize("has_quorum", [True, False])
+async def test_restore_does_not_stop_a_serving_etcd_whose_hooks_remove_the_members(has_quorum):
+    removes = {"preStop": {"exec": {"command": ["sh", "-c", "etcdctl member remove $ID && rm -rf /data/*"]}}}
+    cluster = under(lambda _: None, lifecycle=removes)
+    checks = await check_successors(
+        cluster.tools(), target_with(has_pre_stop_hook=True), has_quorum=has_quorum
+    )
+    assert [REMOVES in check.evidence for check in checks] == [True] * has_quorum
+
+
 async def test_script_is_read_in_an_image_that_a_policy_has_moved_to_a_mirror():
     cluster = under(kyverno, lifecycle=hook("/scripts/stop.sh"))
 

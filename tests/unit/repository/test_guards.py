@@ -100,7 +100,8 @@ UNPREDICTABLE = {
     """,
     "only a Pod of ours can show this, and it does so while the run can still roll back": """
         utility/examination:_must_administer_etcd preflight/trials/certificates:check_in_utility_pod
-        activities/recovery_data:_start_instead preflight/history:as_compared
+        activities/recovery_data:_start_instead preflight/history:must_not_be_only_copy
+        membership/failed_pod_stop:_judge_data
         snapshot/old_data_copy:must_fit snapshot/old_data_copy:make snapshot/old_data_copy:_sizes
         recovery/password/maintenance:start_maintenance_pod recovery/restore/source:_start
         recovery/restore/source:file_of recovery/restore/source_snapshot:with_peer_urls

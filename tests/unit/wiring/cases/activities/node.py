@@ -13,6 +13,7 @@ from tests.unit.wiring.situations.replacement import (
     edited,
     follows_a_removal,
     locked,
+    on_host_path,
     other_node,
     pending,
     reached,
@@ -89,6 +90,7 @@ CASES = [
         also={
             "it has failed for long": [answers(seconds_to_watch=1.0)],
             "its data is wrong": [target(is_proved_wrong=True)],
+            "its data is on a hostPath": [on_host_path],
         },
     ),
     *cases(

@@ -1,0 +1,263 @@
+"""What the stop of a failed pod sets off, what a rollback releases, and what its result claims.
+
+The real steps run on a cluster in memory. Only the comparison of the volume, and etcd's answers, are stand-ins.
+"""
+
+from contextlib import nullcontext
+from datetime import timedelta
+
+import pytest
+
+from replace_etcd.etcd.histories import Comparison, Relation
+from replace_etcd.kubernetes.cluster import CONFIG_MAP, NODE, POD
+from replace_etcd.kubernetes.edits.stopped_pod import FINALIZER
+from replace_etcd.kubernetes.pods import trial_pod
+from replace_etcd.membership import failed_pod_stop
+from replace_etcd.models import changed
+from replace_etcd.models.errors import NotYet, PreconditionFailed
+from replace_etcd.models.phase import Phase
+from replace_etcd.models.record import EvictedPod, Record, StopEffect
+from replace_etcd.models.result import achieved_by_rollback
+from replace_etcd.models.steps import DataCompared
+from replace_etcd.recovery.restore.only_copy import JudgedVolume
+from replace_etcd.settings import Settings
+from tests.unit.wiring.memory_cluster import NOW
+from tests.unit.wiring.situations.cluster import ETCD, HEALTHY, LAST, REPLICA, held, new_pod, template
+from tests.unit.wiring.situations.replacement import (
+    NODE_2,
+    cordoned,
+    during,
+    in_place,
+    on_host_path,
+    pending,
+    reached,
+    removed,
+)
+from tests.unit.wiring.world import Case, World, answers, both, inputs, put, record, target
+
+PROVED = JudgedVolume(Comparison(Relation.SAME, "equal logs"), [])
+UNKNOWN = JudgedVolume(Comparison(Relation.UNKNOWN, "the log is damaged"), [])
+ONLY_COPY = JudgedVolume(Comparison(Relation.ANOTHER, "other writes"), ["its data", "their data"])
+REMOVING = {"exec": {"command": ["sh", "-c", "etcdctl member remove $ID && rm -rf /data/*"]}}
+UNREAD = {"exec": {"command": ["/hooks/leave"]}}
+REQUEST = {"httpGet": {"path": "/leave", "port": 8080}}
+HARMLESS = {"exec": {"command": ["sleep", "5"]}}
+STOPS = [("hold_failed_pod", in_place), ("evict_failed_pod", both())]
+
+
+def etcd_with(**fields):
+    (container,) = template()["spec"]["containers"]
+    return put(POD, REPLICA, spec={"containers": [container | fields]})
+
+
+def hook(action):
+    return etcd_with(lifecycle={"preStop": action})
+
+
+def crashed(seconds_ago, back_off):
+    status = {
+        "name": ETCD,
+        "restartCount": 4,
+        "state": {"waiting": {"reason": "CrashLoopBackOff", "message": f"back-off {back_off} restarting"}},
+        "lastState": {"terminated": {"finishedAt": (NOW - timedelta(seconds=seconds_ago)).isoformat()}},
+    }
+    return put(POD, REPLICA, status={"containerStatuses": [status]})
+
+
+def run(step, phase, *given):
+    return World().run(Case(step, "", (during(phase), *given)))
+
+
+def pod_in(world):
+    return world.cluster.objects[POD.kind, REPLICA]["metadata"]
+
+
+def is_stopped(world):
+    return pod_in(world)["uid"] != "uid-1" or "deletionTimestamp" in pod_in(world)
+
+
+def record_in(world):
+    return Record.from_data(world.cluster.objects[CONFIG_MAP.kind, Settings().record]["data"])
+
+
+@pytest.fixture
+def volume(monkeypatch):
+    """Return the function that sets the result of the comparison."""
+
+    monkeypatch.setattr(trial_pod, "started", lambda _tools, manifest: nullcontext(manifest))
+
+    def has(found):
+        async def compare(*_):
+            return found
+
+        monkeypatch.setattr(failed_pod_stop, "compare_with_survivors", compare)
+
+    return has
+
+
+@pytest.mark.parametrize(("step", "procedure"), STOPS)
+@pytest.mark.parametrize("action", [REMOVING, UNREAD, REQUEST])
+@pytest.mark.parametrize("found", [ONLY_COPY, UNKNOWN])
+def test_no_hook_runs_on_data_that_is_not_proved_to_exist_elsewhere(step, procedure, action, found, volume):
+    volume(found)
+    world = run(step, Phase.DRAINING, procedure, hook(action))
+    assert isinstance(world.error, PreconditionFailed)
+    assert "--source kube-etcd-0" in str(world.error)
+    assert not is_stopped(world)
+
+
+@pytest.mark.parametrize(("step", "procedure"), STOPS)
+@pytest.mark.parametrize(("found", "choice"), [(PROVED, both()), (ONLY_COPY, target(source="kube-etcd-0"))])
+def test_hook_runs_on_proved_or_given_up_data_and_the_record_says_so(step, procedure, found, choice, volume):
+    volume(found)
+    world = run(step, Phase.DRAINING, procedure, hook(REMOVING), choice)
+    assert (world.error, is_stopped(world)) == (None, True)
+    assert record_in(world).stop_effects == {REPLICA: StopEffect.HOOK}
+
+
+@pytest.mark.parametrize("pod", [hook(HARMLESS), both(hook(REMOVING), crashed(30, "1m20s"))])
+def test_stop_that_runs_no_harmful_hook_needs_no_proof(pod, volume):
+    volume(ONLY_COPY)
+    world = run("hold_failed_pod", Phase.DRAINING, in_place, pod)
+    assert (world.error, is_stopped(world), record_in(world).stop_effects) == (None, True, {})
+
+
+@pytest.mark.parametrize(
+    ("given", "found"),
+    [(crashed(78, "1m20s"), UNKNOWN), (target(claim_is_exclusive=True), PROVED)],
+    ids=["the back-off is about to end", "no second pod can mount the volume"],
+)
+def test_hook_that_may_run_refuses_without_a_proof(given, found, volume):
+    volume(found)
+    world = run("hold_failed_pod", Phase.DRAINING, in_place, hook(REMOVING), given)
+    assert (type(world.error), is_stopped(world)) == (PreconditionFailed, False)
+
+
+def test_no_hook_runs_on_a_large_database_whose_survivors_differ(volume, monkeypatch):
+    async def compare_pods(*_):
+        return DataCompared(difference="key /a differs")
+
+    volume(PROVED)
+    monkeypatch.setattr(failed_pod_stop, "compare_pods", compare_pods)
+    world = run("hold_failed_pod", Phase.DRAINING, in_place, hook(REMOVING), target(database_bytes=2**30))
+    assert ("key /a differs" in str(world.error), is_stopped(world)) == (True, False)
+
+
+def test_hook_on_a_host_path_refuses_before_the_removal(volume):
+    volume(UNKNOWN)
+    world = run("watch_failed_member", Phase.DRAINING, on_host_path, hook(REMOVING))
+    assert isinstance(world.error, PreconditionFailed)
+
+
+@pytest.mark.parametrize(
+    ("found", "effect"),
+    [(ONLY_COPY, None), (UNKNOWN, StopEffect.SCRIPT_ON_UNPROVED_DATA), (PROVED, StopEffect.START_SCRIPT)],
+)
+def test_start_script_is_not_run_again_on_the_only_copy(found, effect, volume):
+    volume(found)
+    world = run("hold_failed_pod", Phase.DRAINING, in_place, etcd_with(command=["/start.sh"]))
+    assert (is_stopped(world), record_in(world).stop_effects.get(REPLICA)) == (bool(effect), effect)
+
+
+SILENT = answers({"Survivors.members_by_any": NotYet("no quorum")})
+
+
+@pytest.mark.parametrize(
+    ("effect", "etcd", "said"),
+    [
+        (StopEffect.HOOK, removed, "has run its preStop hook, and etcd no longer lists the member"),
+        (StopEffect.HOOK, both(), "has run its preStop hook, and etcd still lists the member"),
+        (StopEffect.HOOK, SILENT, "it is not known whether etcd still lists"),
+        (StopEffect.START_SCRIPT, removed, "etcd no longer lists the member"),
+        (None, both(hook(REMOVING), removed), "may have run its preStop hook"),
+        (StopEffect.SCRIPT_ON_UNPROVED_DATA, both(), "data that the survivors are not proved to have"),
+        (StopEffect.START_SCRIPT, both(), ""),
+        (None, hook(REMOVING), ""),
+    ],
+)
+@pytest.mark.parametrize("is_in_place", [True, False])
+def test_rollback_releases_no_pod_into_a_start_that_may_delete_its_data(effect, etcd, said, is_in_place):
+    noted = record(stop_effects={REPLICA: effect} if effect else {})
+    if is_in_place:
+        world = run("release_failed_pod", Phase.ROLLING_BACK, in_place, held(), noted, etcd)
+        is_kept = FINALIZER in pod_in(world).get("finalizers", [])
+    else:
+        world = run("uncordon_node", Phase.ROLLING_BACK, cordoned, pending, noted, etcd)
+        is_kept = world.cluster.objects[NODE.kind, NODE_2]["spec"].get("unschedulable", False)
+    assert (world.error, is_kept, world.result.is_incomplete) == (None, bool(said), bool(said))
+    assert said in "".join(world.result.left)
+
+
+def test_rollback_before_the_stop_is_complete_although_the_record_announces_the_hook():
+    noted = record(stop_effects={REPLICA: StopEffect.HOOK})
+    world = run("release_failed_pod", Phase.ROLLING_BACK, in_place, hook(REMOVING), noted)
+    assert (world.result.left, world.result.is_incomplete) == ([], False)
+
+
+def neighbour(name, *, is_ready=True, age=0):
+    owner = {"kind": "ReplicaSet", "name": "web", "controller": True}
+    created = (NOW - timedelta(seconds=age)).isoformat()
+    return put(
+        POD,
+        name,
+        metadata={"ownerReferences": [owner], "creationTimestamp": created},
+        spec={"nodeName": NODE_2, "containers": []},
+        status={"conditions": [{"type": "Ready", "status": str(is_ready)}]},
+    )
+
+
+def evicted(*names):
+    namespace, at = "user-cluster-1", NOW - timedelta(seconds=60)
+    pods = [EvictedPod(namespace=namespace, name=name, workload="ReplicaSet/web", at=at) for name in names]
+    return record(evicted=pods)
+
+
+@pytest.mark.parametrize("phase", [Phase.ROLLING_BACK, Phase.VERIFYING])
+@pytest.mark.parametrize(
+    ("pods", "down"),
+    [
+        ([neighbour("web-c"), neighbour("web-d")], []),
+        ([neighbour("web-a", age=600), neighbour("web-c")], []),
+        ([neighbour("web-c"), neighbour("web-d", is_ready=False)], ["web-b"]),
+        ([neighbour("web-old", age=600)], ["web-a", "web-b"]),
+    ],
+)
+def test_evicted_pod_without_a_ready_successor_is_left(phase, pods, down):
+    world = run("delete_replacement_record", phase, evicted("web-a", "web-b"), *pods)
+    assert [each.split()[1] for each in world.result.left] == [f"user-cluster-1/{name}" for name in down]
+
+
+def test_drain_notes_its_evictions_in_the_record():
+    drains = inputs(delete_emptydir_data=None, force=False, skip_uids=[])
+    world = run(
+        "drain_node", Phase.DRAINING, drains, lambda world: world.shared.pop("Drain.run"), neighbour("web-a")
+    )
+    assert [(each.name, each.workload) for each in record_in(world).evicted] == [("web-a", "ReplicaSet/web")]
+
+
+@pytest.mark.parametrize(("successor", "is_left"), [(pending, True), (new_pod(), False)])
+def test_failed_pod_that_no_node_has_taken_back_is_left(successor, is_left):
+    world = run("delete_replacement_record", Phase.ROLLING_BACK, reached(Phase.DRAINING), cordoned, successor)
+    assert bool(world.result.left) is is_left
+
+
+@pytest.mark.parametrize(("was_removed", "left"), [(False, [REPLICA, LAST]), (True, [LAST])])
+def test_member_that_has_left_during_the_run_is_left(was_removed, left):
+    observed = answers(observe_outcome=changed(HEALTHY, departed=[REPLICA, LAST]))
+    world = run("delete_replacement_record", Phase.ROLLING_BACK, observed, target(is_removed=was_removed))
+    assert world.result.left == [f"etcd no longer lists the member of {pod}" for pod in left]
+
+
+@pytest.mark.parametrize(
+    ("etcd", "is_anything_left", "is_claimed"),
+    [
+        (HEALTHY, False, True),
+        (HEALTHY, True, False),
+        (None, False, False),
+        (changed(HEALTHY, healthy=2, unasked=[LAST]), False, False),
+        (changed(HEALTHY, has_unread_list=True), False, False),
+    ],
+)
+def test_everything_is_restored_only_if_that_was_observed(etcd, is_anything_left, is_claimed):
+    achieved = achieved_by_rollback(etcd, is_anything_left=is_anything_left)
+    assert (achieved == "everything is restored") is is_claimed
