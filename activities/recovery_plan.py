@@ -15,6 +15,7 @@ from functools import partial
 from temporalio import activity
 
 from activities import RecoveryActivities
+from replace_etcd.diagnosis.evidence.health import is_only_sampled
 from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.diagnosis.repair.membership import former_size, is_scaled_back_by_recovery
 from replace_etcd.diagnosis.repair.never_formed import may_be_empty
@@ -63,12 +64,13 @@ from replace_etcd.models.recovery_steps import (
 from replace_etcd.models.repair import Repair
 from replace_etcd.models.steps import PreflightResult
 from replace_etcd.observation.lookup import find_stateful_set
-from replace_etcd.observation.observe import BRIEFLY, observe, read_objects
+from replace_etcd.observation.observe import BRIEFLY, observe, read_objects, with_every_key_compared
 from replace_etcd.observation.replica import with_unused_volumes
 from replace_etcd.observation.value import Observation
 from replace_etcd.preflight.credentials.root_identity import refuse_without_client_pod
 from replace_etcd.preflight.facts import RootClient
 from replace_etcd.preflight.stages.closed_namespace import refuse_closed_namespace
+from replace_etcd.preflight.stages.members import COMPARISON_SECONDS
 from replace_etcd.preflight.trials.client_pod import start_client_pod
 from replace_etcd.record.fence import fenced
 from replace_etcd.record.node_holders import read_record
@@ -156,6 +158,10 @@ class RecoveryPlanActivities:
         if is_scaled_back_by_recovery(observed) and asks_for_the_least(request):
             as_before = with_size(found.stateful_set, former_size(observed))
             observed = await observe(tools, await read_objects(tools, as_before), LIMITS)
+        # A sample may miss a difference, which justifies a restore of one member's data, and forbids a deletion.
+        needs_proof = request.source in observed.following or request.action is Action.DELETE_OLD_DATA
+        if needs_proof and is_only_sampled(observed):
+            observed = await with_every_key_compared(tools, observed, COMPARISON_SECONDS)
         observed = await with_unfinished_replacement(tools, observed)
         # An unfinished run may have left a member in a learner Pod of ours. Here that member counts as silent.
         own_pods = observed.without_learner_pods()

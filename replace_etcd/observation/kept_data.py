@@ -6,7 +6,7 @@ its built-in commands. Many images have nothing but etcd's programs, whose error
 
 import posixpath
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from replace_etcd.etcd.command_results import NO_PROGRAM
 from replace_etcd.etcd.etcdctl import belongs_to
@@ -71,6 +71,22 @@ async def find_kept_data(tools: Toolbox, observed: Observation, member: MemberEv
     if listing.exit_code:
         return Kept(why_incomplete=listing.stderr.strip() or f"sh ended with exit code {listing.exit_code}")
     return Kept(with_data(parse_listing(listing.stdout, member.name)))
+
+
+async def with_possible_copies(tools: Toolbox, observed: Observation) -> Observation:
+    """If the members of a large etcd differ, note on whose volumes a replacement has left the old data.
+
+    Such a replacement may have copied the leader's data before a complete comparison could show the difference.
+    """
+    sample = observed.majority.sample
+    if sample is None or sample.difference is None:
+        return observed
+    members = [each for each in observed.members if each.name in sample.pods]
+    found = await gather(*(find_kept_data(tools, observed, each) for each in members))
+    copies = frozenset(
+        each.pod for kept in found for each in kept.directories if each.path.startswith(OLD_DATA)
+    )
+    return replace(observed, majority=replace(observed.majority, possible_copies=copies))
 
 
 def _beside_the_data(observed: Observation, member: MemberEvidence) -> tuple[str, DataVolume]:

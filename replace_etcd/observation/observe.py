@@ -28,6 +28,7 @@ from replace_etcd.observation import replica
 from replace_etcd.observation.access import ReachedBy, client_secrets, other_identities, try_other_accesses
 from replace_etcd.observation.container import with_container_files
 from replace_etcd.observation.files import read_certificates, with_hooks
+from replace_etcd.observation.kept_data import with_possible_copies
 from replace_etcd.observation.learner_pods import with_learner_pods
 from replace_etcd.observation.lookup import find_container
 from replace_etcd.observation.namespace import read_options
@@ -157,7 +158,8 @@ async def observe(
     )
     if limits.slow_answer:
         observed = await with_trials_of_stopped(etcd, observed)
-    observed = await with_comparisons(etcd, replace(observed, majority=majority))
+    observed = await with_possible_copies(tools, replace(observed, majority=majority))
+    observed = await with_comparisons(etcd, observed)
     observed = await with_originals(etcd, observed, limits.answer)
     root_secrets, _ = client_secrets(observed, tools.settings)
     return replace(observed, now=replica.now_of(cluster), lacks_root_secret=not root_secrets)
@@ -275,7 +277,9 @@ async def with_every_key_compared(tools: Toolbox, observed: Observation, seconds
     etcd = EtcdClient(tools, learner_pods=observed.learner_pods)
     voters = {pod: status for pod, status in observed.following.items() if not status.learner}
     compared = await _compare(etcd, observed, voters, partial(compare_in_full, seconds=seconds))
-    return replace(observed, majority=_with_data(observed.majority, compared))
+    return await with_possible_copies(
+        tools, replace(observed, majority=_with_data(observed.majority, compared))
+    )
 
 
 async def _ask_majority_within(etcd: EtcdClient, observed: Observation, limits: WaitLimits) -> MajorityView:

@@ -332,6 +332,8 @@ class MajorityView:
     """Whether every voter has the same member list."""
     sample: DataComparison | None = None
     """The comparison of a database that is too large for `hashes`."""
+    possible_copies: frozenset[str] = frozenset()
+    """If `sample` has a difference: the pods whose member may have copied unchecked data in a replacement."""
 
 
 @dataclass(frozen=True)

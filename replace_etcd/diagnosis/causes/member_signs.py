@@ -20,6 +20,8 @@ def other_hash(case: Case) -> Evidence | None:
     if etcd is None or pod not in values:
         return None
     usual, count = Counter(values.values()).most_common(1)[0]
+    if pod not in etcd.given_up:  # a copy of the leader's data is no second witness
+        count -= sum(values.get(name) == usual for name in etcd.majority.possible_copies)
     # Hashes are comparable only within one etcd version, because releases differ in which data they hash.
     versions = {etcd.following[name].version for name, each in values.items() if each == usual}
     if values[pod] == usual or count < etcd.quorum or etcd.following[pod].version not in versions:

@@ -2,13 +2,18 @@
 
 import json
 from dataclasses import replace
+from unittest.mock import AsyncMock
 
 import pytest
 
+from activities.recovery_plan import RecoveryPlanActivities
 from replace_etcd.cli.commands.diagnose import exit_code
 from replace_etcd.kubernetes.cluster import POD
 from replace_etcd.models.diagnosed import State
+from replace_etcd.models.kept_data import KeptDirectory
+from replace_etcd.models.recovery import RecoveryRequest
 from replace_etcd.models.request import ReplacementRequest
+from replace_etcd.observation import kept_data
 from replace_etcd.preflight.stages import members as members_stage
 from replace_etcd.preflight.template import describe
 from replace_etcd.survey import all_etcds, direct
@@ -55,6 +60,42 @@ async def test_diagnose_finds_a_wrong_value_and_names_the_replica_to_replace():
     assert code == 1
     assert etcd.summary.startswith(f"{NAMES[2]} has other data than the majority")
     assert etcd.next.commands == [f"replace-etcd start --user-cluster tenant --replica {NAMES[2]}"]
+
+
+def after_replacement_of(pod, monkeypatch):
+    """Return an etcd in which the third member differs, and the volume of this pod has old data."""
+
+    async def find(_tools, _observed, member):
+        return kept_data.Kept([KeptDirectory(pod=pod, path=".replace-etcd-old-b1")] * (member.name == pod))
+
+    monkeypatch.setattr(kept_data, "find_kept_data", find)
+    return LargeEtcd(wrong=NAMES[2])
+
+
+@pytest.mark.parametrize(("replaced", "action"), [(NAMES[1], "decide"), (NAMES[2], "replace")])
+async def test_a_member_that_has_copied_the_leader_outvotes_nobody(replaced, action, monkeypatch):
+    code, etcd = await after_replacement_of(replaced, monkeypatch).diagnosed()
+    assert (code, etcd.next.action.split()[0]) == (1, action)
+
+
+@pytest.mark.parametrize(("source", "replica"), [(None, ""), (NAMES[0], NAMES[2])])
+async def test_such_a_majority_counts_only_if_a_person_chooses_it(source, replica, monkeypatch):
+    monkeypatch.setattr(members_stage, "LIMITS", etcd_checks.NO_WAITS)
+    cluster = after_replacement_of(NAMES[1], monkeypatch)
+    request = ReplacementRequest(user_cluster=etcd_checks.NAMESPACE, failed_replica=NAMES[2], source=source)
+    checked = await etcd_checks.check_request(cluster, etcd_checks.deploy(cluster), request)
+    assert (checked.etcd.replica, bool(etcd_checks.refusals(checked))) == (replica, not source)
+
+
+@pytest.mark.parametrize(
+    ("fields", "is_read"), [({"source": NAMES[0]}, True), ({"action": "delete_old_data"}, True), ({}, False)]
+)
+async def test_recovery_compares_every_key_before_it_relies_on_equal_data(fields, is_read, monkeypatch):
+    cluster = LargeEtcd(wrong=NAMES[2])
+    request = RecoveryRequest(user_cluster="tenant", **fields)
+    monkeypatch.setattr(RecoveryPlanActivities, "_plan_choice", planned := AsyncMock())
+    await RecoveryPlanActivities(cluster.tools()).plan_from_objects(request)
+    assert (bool(cluster.ranges), planned.called) == (is_read, "source" in fields)
 
 
 async def test_health_is_unknown_after_the_time_limit_and_the_advice_waits_longer():
