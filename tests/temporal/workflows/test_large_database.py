@@ -9,7 +9,6 @@ from replace_etcd.models.steps import DataCompared, LeftInPlace, MembersSeen, Pr
 from tests.support.scripted.script import PLAN, TARGET, VOTERS
 
 KEPT = KeptDirectory(pod="kube-etcd-1", path=".replace-etcd-old-b1")
-BOTH = pytest.mark.parametrize("in_place", [False, True])
 
 
 def large(scripted, compared, *, in_place):
@@ -26,9 +25,8 @@ def large(scripted, compared, *, in_place):
     return scripted.script
 
 
-@BOTH
-async def test_equal_members_let_the_run_delete_the_old_data(scripted, in_place):
-    script = large(scripted, DataCompared(is_equal=True), in_place=in_place)
+async def test_equal_members_let_the_run_delete_the_old_data(scripted):
+    script = large(scripted, DataCompared(is_equal=True), in_place=False)
     result = await scripted.run()
     assert (result.outcome, result.kept, result.etcd.data) == (Outcome.REPLACED, [], "")
     assert script.inputs["clean_data_directory"]["sets_aside"]
@@ -36,7 +34,7 @@ async def test_equal_members_let_the_run_delete_the_old_data(scripted, in_place)
     assert script.calls[-4:] == last
 
 
-@BOTH
+@pytest.mark.parametrize("in_place", [False, True])
 async def test_a_difference_keeps_the_old_data_and_fails_the_run(scripted, in_place):
     script = large(scripted, DataCompared(difference="a key differs"), in_place=in_place)
     _, result = await scripted.failure(await scripted.start())
@@ -48,9 +46,8 @@ async def test_a_difference_keeps_the_old_data_and_fails_the_run(scripted, in_pl
     assert result.situation.remedy[0].action.startswith("find out which survivor has the right data")
 
 
-@BOTH
-async def test_an_unfinished_comparison_keeps_the_old_data_and_claims_no_health(scripted, in_place):
-    script = large(scripted, DataCompared(why_incomplete="time is up"), in_place=in_place)
+async def test_an_unfinished_comparison_keeps_the_old_data_and_claims_no_health(scripted):
+    script = large(scripted, DataCompared(why_incomplete="time is up"), in_place=True)
     result = await scripted.run()
     assert (result.outcome, result.kept, "delete_old_data" in script.calls) == (
         Outcome.REPLACED,

@@ -95,7 +95,8 @@ async def test_recovery_compares_every_key_before_it_relies_on_equal_data(fields
     request = RecoveryRequest(user_cluster="tenant", **fields)
     monkeypatch.setattr(RecoveryPlanActivities, "_plan_choice", planned := AsyncMock())
     await RecoveryPlanActivities(cluster.tools()).plan_from_objects(request)
-    assert (bool(cluster.ranges), planned.called) == (is_read, "source" in fields)
+    _, diagnosis, *_ = planned.call_args.args
+    assert [member.pod for member in diagnosis.failed] == [NAMES[2]] * is_read
 
 
 async def test_health_is_unknown_after_the_time_limit_and_the_advice_waits_longer():
