@@ -21,7 +21,7 @@ from replace_etcd.kubernetes.edits.stopped_pod import is_kept_stopped
 from replace_etcd.kubernetes.objects import NotFound, Pod
 from replace_etcd.kubernetes.pods import gate, trial_pod
 from replace_etcd.kubernetes.pods.gated_pod import pod_with_utility_container
-from replace_etcd.kubernetes.pods.kept_data import ANY_KEPT, OLD_DATA, parse_listing, with_data
+from replace_etcd.kubernetes.pods.kept_data import OLD_DATA, parse_listing, with_data
 from replace_etcd.kubernetes.pods.other_files import split_off_other_files
 from replace_etcd.kubernetes.pods.utility_pod import (
     CONTAINER,
@@ -62,9 +62,10 @@ from replace_etcd.steps.step import MONTH, reporting, step
 
 WIPE_SECONDS = 300.0
 # Prints the start of the first write-ahead log, which has the member id. $@: the data directory and the WAL directory.
+# A copy of the old data, such as `member.bak`, has the old id, so only etcd's own directory is read.
 BEGINNING_OF_LOG = rf"""
-log=$(find "$@" -name '*.wal' ! -path '*/.replaced-*' ! -path '*/{ANY_KEPT}' | sort | head -n 1)
-if [ -n "$log" ]; then head -c 4096 "$log"; fi
+set -- "${{2:-$1/member/wal}}"/{"?" * 16}-{"?" * 16}.wal
+if [ -f "$1" ]; then head -c 4096 "$1"; fi
 """
 READ_SECONDS = 30.0
 ATTEMPTS = 5

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from dataclasses import replace
 
-from replace_etcd.diagnosis.advice.outside_template import remedy_outside_template, remedy_to_stop_rollouts
+from replace_etcd.diagnosis.advice.outside_template import RETRIES, remedy_outside_template
 from replace_etcd.diagnosis.changes.memory import MAY_BE_REFUSED
 from replace_etcd.diagnosis.changes.of_template import Change, Templates, change_for
 from replace_etcd.diagnosis.changes.owners import before_an_edit
@@ -14,7 +14,7 @@ from replace_etcd.diagnosis.changes.safe_start import (
     pods_to_renew,
 )
 from replace_etcd.diagnosis.changes.template_proof import repair_of_unproved_template
-from replace_etcd.diagnosis.evidence.pod import Finding
+from replace_etcd.diagnosis.evidence.pod import Finding, Mark
 from replace_etcd.diagnosis.evidence.pod_deletion import why_not_deleted
 from replace_etcd.diagnosis.incident import ObservedIncident
 from replace_etcd.diagnosis.repair.alarms import Statuses, remedy_without_run
@@ -29,8 +29,8 @@ from replace_etcd.kubernetes.objects import StatefulSet
 from replace_etcd.kubernetes.shapes.charts import helm_release_of
 from replace_etcd.models.commands import OurCommand, ours
 from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis
-from replace_etcd.models.in_words import enumerated
-from replace_etcd.models.remedy import Remedy, joined
+from replace_etcd.models.in_words import as_sentence, enumerated
+from replace_etcd.models.remedy import Remedy, Sentence, joined
 from replace_etcd.observation.value import MemberEvidence, Observation
 
 NO_CURE = "A replacement does not cure this."
@@ -38,6 +38,7 @@ IN_THE_SOURCE = (
     "a tool applies the StatefulSet, so the change belongs in that tool's source. The same commit has to set"
     " updateStrategy OnDelete until every member serves"
 )
+KEEP_ON_DELETE = "a manifest or a chart that you apply has to set updateStrategy to OnDelete, too"
 NO_QUORUM = "a member cannot be replaced without a quorum"
 IF_NONE_RETURNS = "if no failed member can be brought back"
 DIAGNOSE_AGAIN = "diagnose again"
@@ -142,8 +143,43 @@ def recover_instead(stateful_set: StatefulSet) -> Remedy:
 def remedy_for_finding(finding: Finding, member: MemberEvidence, stateful_set: StatefulSet) -> Remedy | None:
     """Return the remedy for the member of a replacement that holds; None if a replacement cures the member."""
     if (change := change_for(finding, member, Templates(stateful_set))) is None:
-        return remedy_outside_template(finding, member, stateful_set, None)
+        return _remedy_of_entry(finding, member, stateful_set, None)
     return remedy_to_change(stateful_set, change, member)
+
+
+def _remedy_of_entry(
+    finding: Finding, member: MemberEvidence, stateful_set: StatefulSet, observed: Observation | None
+) -> Remedy | None:
+    """Return the table's remedy. During a run, etcd lacks a voter, so rollouts are halted before any edit."""
+    remedy = remedy_outside_template(finding, member, stateful_set, observed)
+    is_in_run = observed is None or observed.unfinished_replacement or observed.kept_stopped
+    if not (remedy and is_in_run and Mark.MAY_EDIT in finding.marks):
+        return remedy
+    # Without a rollout, an edit reaches only a pod that is deleted.
+    reasons = [why for why in remedy.advice.why if why != as_sentence(RETRIES)]
+    remedy = Remedy.from_advice(remedy.advice.model_copy(update={"why": reasons})).because(KEEP_ON_DELETE)
+    namespace = stateful_set.namespace
+    if member.pod and not why_not_deleted(member):
+        remedy = remedy.then(
+            ["if you have edited the template, run ", kubectl.delete_pod(namespace, member.name)]
+        )
+    if not (stop := remedy_to_stop_rollouts(stateful_set)):
+        return remedy
+    resume = ours("recover", user_cluster=namespace, stateful_set=stateful_set.name)
+    afterwards: Sentence = [
+        "once the run has ended, ",
+        resume,
+        " restores updateStrategy, and finishes the rollout",
+    ]
+    return stop.followed_by(remedy).otherwise(afterwards)
+
+
+def remedy_to_stop_rollouts(stateful_set: StatefulSet) -> Remedy | None:
+    """Return the step before a person's edit of the pod template; None if rollouts are halted already."""
+    if not (halt := halting(stateful_set)):
+        return None
+    stop = kubectl.patch(stateful_set.namespace, "statefulset", stateful_set.name, halt)
+    return Remedy.of("stop rollouts, so that your edit of the pod template restarts no pod", stop)
 
 
 def remedy_to_change(stateful_set: StatefulSet, change: Change, member: MemberEvidence) -> Remedy:
@@ -185,7 +221,7 @@ def remedy_to_repair(incident: ObservedIncident, findings: Mapping[str, Finding]
             changes.append(repair_or(incident, authority.remedy))
         elif change := change_for(finding, member, templates):
             changes.append(_remedy_to_make(change, member, incident))
-        elif remedy := remedy_outside_template(finding, member, observed.stateful_set, observed):
+        elif remedy := _remedy_of_entry(finding, member, observed.stateful_set, observed):
             others[pod] = remedy
     if repair := next(filter(advises_repair, changes), None):  # the next diagnosis shows the rest
         return repair

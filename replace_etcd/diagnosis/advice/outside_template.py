@@ -4,11 +4,9 @@ import math
 import re
 from collections.abc import Collection
 
-from replace_etcd.diagnosis.evidence.pod import Finding, Mark
-from replace_etcd.diagnosis.evidence.pod_deletion import why_not_deleted
+from replace_etcd.diagnosis.evidence.pod import Finding
 from replace_etcd.etcd.command_results import denial_in
 from replace_etcd.kubernetes import kubectl_commands as kubectl
-from replace_etcd.kubernetes.edits.halted_rollout import halting
 from replace_etcd.kubernetes.objects import StatefulSet
 from replace_etcd.kubernetes.quantity import quantity
 from replace_etcd.models.commands import ShellLine, ours
@@ -18,7 +16,6 @@ from replace_etcd.observation.value import MemberEvidence, Observation
 
 GIBIBYTE = 2**30
 RETRIES = "the kubelet retries automatically, so the pod needs no restart"
-KEEP_ON_DELETE = "a manifest or a chart that you apply has to set updateStrategy to OnDelete, too"
 FIX_THE_CAUSE = Remedy.of("fix the cause")
 SECRET_SETTING = "REPLACE_ETCD_CLIENT_SECRET"  # noqa: S105
 ASK_FOR_SECRET = (
@@ -126,33 +123,8 @@ def remedy_outside_template(
     action, why, otherwise = (
         text.format_map(finding.names) for text in (entry.remedy, entry.why, entry.otherwise)
     )
-    is_in_run = observed is None or observed.unfinished_replacement or observed.kept_stopped
-    may_edit = is_in_run and Mark.MAY_EDIT in finding.marks
-    remedy = Remedy.of(action, why="" if may_edit and why == RETRIES else why).otherwise(otherwise)
-    remedy = entry.commands(remedy, member, stateful_set, observed) if entry.commands else remedy
-    return _without_rollout(remedy, member, stateful_set) if may_edit else remedy
-
-
-def remedy_to_stop_rollouts(stateful_set: StatefulSet) -> Remedy | None:
-    """Return the step before a person's edit of the pod template; None if rollouts are halted already."""
-    if not (halt := halting(stateful_set)):
-        return None
-    stop = kubectl.patch(stateful_set.namespace, "statefulset", stateful_set.name, halt)
-    return Remedy.of("stop rollouts, so that your edit of the pod template restarts no pod", stop)
-
-
-def _without_rollout(remedy: Remedy, member: MemberEvidence, stateful_set: StatefulSet) -> Remedy:
-    """Halt rollouts before the remedy, because etcd lacks a voter. An edit then reaches only a pod that is deleted."""
-    namespace = stateful_set.namespace
-    if member.pod and not why_not_deleted(member):
-        remedy = remedy.then(
-            ["if you have edited the template, run ", kubectl.delete_pod(namespace, member.name)]
-        )
-    if not (stop := remedy_to_stop_rollouts(stateful_set)):
-        return remedy.because(KEEP_ON_DELETE)
-    resume = ours("recover", user_cluster=namespace, stateful_set=stateful_set.name)
-    afterwards = ["once the run has ended, ", resume, " restores updateStrategy, and finishes the rollout"]
-    return stop.because(KEEP_ON_DELETE).followed_by(remedy).otherwise(afterwards)
+    remedy = Remedy.of(action, why=why).otherwise(otherwise)
+    return entry.commands(remedy, member, stateful_set, observed) if entry.commands else remedy
 
 
 def retry(remedy: Remedy, member: MemberEvidence, stateful_set: StatefulSet, _: object) -> Remedy:

@@ -338,7 +338,7 @@ class TestOnOneLab:
     @carries_out(
         "diagnosis.advice.combined.remedy_to_change",
         "diagnosis.advice.combined.remedy_to_change_by_hand",
-        "diagnosis.advice.outside_template.remedy_to_stop_rollouts",
+        "diagnosis.advice.combined.remedy_to_stop_rollouts",
         "diagnosis.changes.safe_start.remedy_to_turn_off",
         "recovery.target.refuse_rights",
     )

@@ -1,9 +1,11 @@
 """No wipe, and no later deletion of the old data, deletes a file that etcd and its scripts have not written."""
 
+import subprocess
 from urllib.parse import urlencode
 
 import pytest
 
+from activities.data_directory import BEGINNING_OF_LOG
 from replace_etcd.kubernetes.pods.other_files import split_off_other_files
 from replace_etcd.kubernetes.pods.volume_contents import contents_command
 from replace_etcd.kubernetes.pods.wipe import Mode, deletion_command, old_data_directory, wipe_command
@@ -92,6 +94,13 @@ def test_a_file_that_is_put_into_the_old_data_survives_its_deletion(volume):
     deleted = volume.run(deletion_command(target, old_data_directory(target)))
     assert volume.files() == [OTHER_FILES, f"{OTHER_FILES}/db.bak", "data"]
     assert str(*split_off_other_files(deleted.stdout, "data", target.data_volume)[1]).endswith(": db.bak")
+
+
+def test_a_copy_of_the_old_log_does_not_hide_that_a_new_member_has_data(tmp_path):
+    for directory, text in {"member.bak/wal": "old member", "member/wal": "new member"}.items():
+        (tmp_path / directory).mkdir(parents=True)
+        (tmp_path / directory / LOG).write_text(text)
+    assert subprocess.check_output(["sh", "-c", BEGINNING_OF_LOG, "sh", tmp_path], text=True) == "new member"
 
 
 def test_the_scripts_fit_into_the_request_line_of_a_proxy():

@@ -38,7 +38,7 @@ BY_HAND = {
     "diagnosis.repair.membership.remedy_to_be_reachable",
     "diagnosis.next_action.advise",
     "diagnosis.advice.outside_template.uncordon",
-    "diagnosis.advice.outside_template.remedy_to_stop_rollouts",
+    "diagnosis.advice.combined.remedy_to_stop_rollouts",
     "diagnosis.advice.combined.remedy_to_change",
     "diagnosis.advice.combined.remedy_to_change_by_hand",
     "diagnosis.changes.untried.remedy_to_undo",
