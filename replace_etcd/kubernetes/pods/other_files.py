@@ -19,8 +19,9 @@ LONGEST_NAME = 80
 _HEADING = "other files:"
 
 SIFT = rf"""
+# shellcheck disable=SC2154 # the caller sets $dir and $log
 # The pattern of 16 hexadecimal digits.
-x=[0-9a-f]
+x='[0-9a-f]'
 x=$x$x$x$x
 x=$x$x$x$x
 within() {{ for file in "$1"/* "$1"/.[!.]* "$1"/..?*; do sift "$file" "$2/${{file##*/}}"; done; }}
@@ -67,6 +68,7 @@ writes `proxy/`, to keep etcd from starting.
 
 # `save PATH` moves an entry to `$others`, which only etcd's user and group may read, like a data directory.
 SAVE = rf"""
+# shellcheck disable=SC2154 # the caller sets $others
 erase() {{ if [ -d "$1" ]; then rmdir "$1" 2>/dev/null || :; else rm -f "$1"; fi; }}
 save() {{
   [ -d "$others" ] || mkdir -m 770 "$others"

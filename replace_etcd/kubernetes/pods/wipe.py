@@ -252,7 +252,7 @@ list_others
 DELETE_KEPT_DATA = compact(
     rf"""
 [ -e "$1" ] || exit 0
-cd "$1"
+cd "$1" || exit
 others=$1/{OTHER_FILES} inner=$2
 shift 2
 {_DISCARD}
