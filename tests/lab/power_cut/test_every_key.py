@@ -18,7 +18,7 @@ from replace_etcd.models.errors import OutcomeUnknown
 from replace_etcd.settings import Settings
 from replace_etcd.steps.toolbox import Toolbox
 from tests.lab.power_cut.cluster import cluster_of, put
-from tests.lab.power_cut.test_sample import PLACE, PODS, Pods
+from tests.lab.power_cut.pods import PLACE, PODS, Pods
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.timeout(600)

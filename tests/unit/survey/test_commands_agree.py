@@ -5,56 +5,35 @@ Of `plan`, the checks of the objects run here. tests/lab/e2e/test_hosted_shapes.
 
 import copy
 import re
-from collections.abc import AsyncIterator, Callable
-from dataclasses import dataclass
-from datetime import timedelta
+from collections.abc import Callable
 from typing import Any
 
 import pytest
-from temporalio.testing import ActivityEnvironment
 
-from activities.discovery import DiscoveryActivities
-from activities.doctor import DoctorActivities
-from activities.etcd_health import SurveyActivities
 from replace_etcd.kubernetes.cluster import (
     CONFIG_MAP,
     POD,
-    STATEFUL_SET,
     USER_CLUSTER,
-    CommandResult,
-    Kind,
     Object,
 )
 from replace_etcd.kubernetes.shapes.known_shapes import SHAPES
 from replace_etcd.models.diagnosed import State
-from replace_etcd.models.discovery import DiscoveryRequest, HostedEtcd
-from replace_etcd.models.doctor import DoctorRequest
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.models.recovery import Action
-from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.result import Outcome
-from replace_etcd.models.steps import StepResult
-from replace_etcd.models.survey import Replacement, SurveyedEtcd, SurveyRequest
-from replace_etcd.preflight.attempt import PreflightAttempt
-from replace_etcd.preflight.stages.objects import examine_objects
+from replace_etcd.models.survey import Replacement
 from replace_etcd.preflight.template import describe
-from replace_etcd.steps.step import step
 from replace_etcd.survey import all_etcds, direct
 from tests.support.doubles import stateful_sets as sets
 from tests.support.doubles.records import record
-from tests.support.etcd.scripted_etcd import NAMES, ScriptedEtcd
 from tests.support.scripted.scripted_recovery import recovery_record
+from tests.unit.survey.admin_cluster import AdminCluster, answers_of
 
 # The record has one name for every product, because the janitor and the worker's role find it by that name.
 OF_GKE = re.compile(
     r"gke|kube-etcd(?!-replacement)|on-?prem|kubeception|vendor|etcd\.local\.config", re.IGNORECASE
 )
-OPTIONS = {
-    "ETCD_DATA_DIR": "/data/etcd",
-    "ETCD_INITIAL_CLUSTER_STATE": "new",
-    "ETCD_LISTEN_CLIENT_URLS": "http://0.0.0.0:2379",
-}
 QUOTED = " ".join(f'"{word}"' for word in ("etcd", "--data-dir=/data", "--initial-cluster-state=new"))
 ACCEPTED = {
     "kubeception": sets.KUBECEPTION,
@@ -110,87 +89,6 @@ FOR_THE_RUNBOOK: dict[str, Callable[[Object], None]] = {
     ),
     "an-operator applies": applied_by_a_controller,
 }
-
-
-class AdminCluster(ScriptedEtcd):
-    """An admin cluster with these StatefulSets. The second member of each hangs, and the worker may do everything."""
-
-    def __init__(self, *stateful_sets: Object) -> None:
-        super().__init__()
-        self.commands: list[list[str]] = []
-        self.objects[CONFIG_MAP.plural, "options"] = {"metadata": {"name": "options"}, "data": OPTIONS}
-        for made in copy.deepcopy(stateful_sets):
-            name = made["metadata"]["name"]
-            made["metadata"] |= {"uid": name, "creationTimestamp": "2026-07-01T12:00:00+00:00"}
-            self.objects[STATEFUL_SET.plural, name] = made
-            for number in range(made["spec"]["replicas"]):
-                ready = {"type": "Ready", "status": str(number != 1)}
-                running = {"name": "etcd", "state": {"running": {}}}
-                metadata = {"name": f"{name}-{number}", "namespace": "tenant", "uid": f"{name}-{number}"}
-                self.objects[POD.plural, metadata["name"]] = {
-                    "metadata": metadata | {"ownerReferences": [{"uid": name}]},
-                    # The pods are older than any fault of the template.
-                    "spec": {"nodeName": "node", "containers": [{"name": "etcd"}]},
-                    "status": {"conditions": [ready], "containerStatuses": [running]},
-                }
-
-    async def execute(
-        self, namespace: str, pod: str, container: str, command: list[str], *, seconds: float
-    ) -> CommandResult:
-        if command[0] == "/bin/sh":
-            return CommandResult("", "the image has no shell", 127)
-        self.commands.append(command)
-        command = command[command.index("etcdctl") :] if command[0] == "env" else command
-        return await super().execute(namespace, NAMES[int(pod[-1])], container, command, seconds=seconds)
-
-    async def find(self, kind: Kind, namespace: str | None = None, **selectors: str) -> list[Object]:
-        name = (selectors.get("fields") or "").partition("metadata.name=")[2]
-        return [each for each in await super().find(kind) if name in ("", each["metadata"]["name"])]
-
-    async def pages(self, kind: Kind, *_: Any, **__: Any) -> AsyncIterator[list[Object]]:
-        yield await self.find(kind)
-
-    async def version(self) -> str:
-        return "v1.34.0"
-
-    async def rules(self, _: str) -> list[Object]:
-        return []
-
-    async def permitted(self, *_: Any, **__: Any) -> bool:
-        return True
-
-    async def doctor(self, user_cluster: str | None = "tenant") -> list[Check]:
-        request = DoctorRequest(user_cluster=user_cluster)
-        return list(
-            (await ActivityEnvironment().run(DoctorActivities(self.tools()).diagnose, request)).checks
-        )
-
-
-@dataclass
-class Answers:
-    discover: HostedEtcd
-    surveys: list[SurveyedEtcd]
-    doctor: list[Check]
-    plan: list[Check]
-
-
-async def answers_of(cluster: AdminCluster) -> Answers:
-    tools, run = cluster.tools(), ActivityEnvironment().run
-    (etcd,) = (await run(DiscoveryActivities(tools).discover_etcd, DiscoveryRequest())).etcds
-    surveys = [
-        (await run(SurveyActivities(tools).survey_etcd, SurveyRequest(user_cluster=where))).etcds[0]
-        for where in (None, "tenant")
-    ]
-    checks = []
-
-    @step(start_to_close_timeout=timedelta(minutes=1))
-    async def first_stage() -> StepResult:
-        request = ReplacementRequest(user_cluster="tenant", procedure="auto")
-        checks.extend((await examine_objects(PreflightAttempt(tools, request))).checks)
-        return StepResult()
-
-    await run(first_stage)
-    return Answers(etcd, surveys, await cluster.doctor(), checks)
 
 
 def evidence(checks: list[Check], verdict: Verdict) -> str:

@@ -21,7 +21,7 @@ from replace_etcd.survey.all_etcds import FullComparison
 from tests.support.doubles import stateful_sets as sets
 from tests.support.etcd import etcd_checks
 from tests.support.etcd.scripted_etcd import NAMES
-from tests.unit.survey.test_commands_agree import AdminCluster, answers_of
+from tests.unit.survey.admin_cluster import AdminCluster, answers_of
 
 
 class LargeEtcd(AdminCluster):
