@@ -212,7 +212,12 @@ class InPlaceActivities(Activities):
                 revisions=target.revisions,
                 overlooked=orphans,
             )
-        return LeftInPlace.of(*kept.values(), note=[*kept.values(), str(creation)], is_incomplete=bool(kept))
+        return LeftInPlace.of(
+            *kept.values(),
+            note=[*kept.values(), str(creation)],
+            is_incomplete=bool(kept),
+            is_idle=not released,
+        )
 
     async def _start_must_keep_data(self, target: ReplacementTarget) -> None:
         """Raise `NotYet` while the pod's successor would delete its data: ETCD_DISASTER_RECOVERY is on, and the peers

@@ -184,7 +184,7 @@ class NodeActivities(Activities):
         async with fenced(self._tools, input, defer=True) as attempt:
             keeps_pod_off = input.fence.phase is Phase.ROLLING_BACK and input.target.procedure.cordons_node
             if keeps_pod_off and (kept := await why_kept_stopped(self._tools, attempt, input.target)):
-                return LeftInPlace.of(*kept.values(), note=[*kept.values()], is_incomplete=True)
+                return LeftInPlace.of(*kept.values(), note=[*kept.values()], is_incomplete=True, is_idle=True)
             # The member is removed, and its successor does not vote yet. A pod that was created while the edit was
             # reverted would write the old ID to the volume, so that pod is deleted before it can be scheduled.
             if not attempt.namespace_is_gone and attempt.furthest in MISSING_A_VOTER:
