@@ -20,8 +20,9 @@ from replace_etcd.kubernetes.pods.kept_data import ANY_KEPT
 from replace_etcd.kubernetes.pods.utility_pod import CONTAINER, DATA, data_directory, log_directory
 from replace_etcd.models.errors import CommandFailed, SnapshotDamaged, SnapshotRefused
 from replace_etcd.models.target import ReplacementTarget
+from replace_etcd.runtime.private_files import PRIVATE_FOLDER
 from replace_etcd.snapshot.in_pod import PREPARE_SECONDS, SILENCE_SECONDS
-from replace_etcd.snapshot.on_worker import PART, PRIVATE_FOLDER, directory_problem, folder_for, host
+from replace_etcd.snapshot.on_worker import PART, directory_problem, folder_for, host
 from replace_etcd.snapshot.transfer import UNLIMITED_SECONDS, Meter, Stream, download
 from replace_etcd.steps.toolbox import Toolbox
 
