@@ -6,7 +6,7 @@ Even proved data is the only evidence of which survivor is right, until the surv
 
 from dataclasses import dataclass
 
-from replace_etcd.diagnosis.advice.whose_data import remedy_to_decide
+from replace_etcd.diagnosis.advice.whose_data import remedy_to_decide, remedy_to_give_up
 from replace_etcd.diagnosis.causes.etcd_signs import WHOSE_DATA
 from replace_etcd.kubernetes.edits.stateful_set import stateful_set_name
 from replace_etcd.kubernetes.pods.kept_data import HISTORY
@@ -14,7 +14,6 @@ from replace_etcd.kubernetes.pods.wipe import old_data_on_volume
 from replace_etcd.models.errors import NoProgress, PreconditionFailed
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.plan import Check
-from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.steps import DataCompared
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.observation.value import Compared
@@ -118,12 +117,6 @@ def objection_to_deletion(target: ReplacementTarget, survivors: DataCompared) ->
 def can_set_aside(target: ReplacementTarget, trial: VolumeTrial) -> bool:
     """Whether the old data can stay on its volume until the end of the run."""
     return target.can_have_old_data and trial.has_room_to_keep and _has_place(target)
-
-
-def remedy_to_give_up(survivor: str) -> Remedy:
-    """Return the choice of a person who accepts that the old data is deleted without a proof."""
-    choice = f"start again with --source {survivor}, but only if you want to give that data up"
-    return Remedy.of(choice, while_held=f"abandon this run and {choice}")
 
 
 def _has_place(target: ReplacementTarget) -> bool:

@@ -34,6 +34,12 @@ def remedy_to_decide(
     )
 
 
+def remedy_to_give_up(survivor: str) -> Remedy:
+    """Return the choice of a person who accepts that the old data is deleted without a proof."""
+    choice = f"start again with --source {survivor}, but only if you want to give that data up"
+    return Remedy.of(choice, while_held=f"abandon this run and {choice}")
+
+
 def remedy_to_bring_back(namespace: str, stateful_set: str, kept: KeptDirectory) -> Remedy:
     """Return the recovery from data that a run has kept."""
     command = ours("recover", user_cluster=namespace, stateful_set=stateful_set, source=kept.source)

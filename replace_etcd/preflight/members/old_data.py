@@ -2,6 +2,7 @@
 
 from dataclasses import replace
 
+from replace_etcd.diagnosis.advice.whose_data import remedy_to_give_up
 from replace_etcd.kubernetes.shapes.data_directory import data_ends_with_pod
 from replace_etcd.models.etcd_diagnosis import Cause, EtcdDiagnosis, Trait
 from replace_etcd.models.plan import Check
@@ -15,7 +16,6 @@ from replace_etcd.preflight.facts import (
     Resumption,
     Unfinished,
 )
-from replace_etcd.preflight.history import remedy_to_give_up
 from replace_etcd.preflight.members.last_start import last_start
 
 WHOSE_DATA = "whose data is right"
