@@ -161,7 +161,7 @@ def _remedy_of_entry(
     namespace = stateful_set.namespace
     if member.pod and not why_not_deleted(member):
         remedy = remedy.then(
-            ["if you have edited the template, run ", kubectl.delete_pod(namespace, member.name)]
+            ["run ", kubectl.delete_pod(namespace, member.name), " if you have edited the template"]
         )
     if not (stop := remedy_to_stop_rollouts(stateful_set)):
         return remedy

@@ -11,7 +11,7 @@ from replace_etcd.membership import learner_pod as membership
 from replace_etcd.models.errors import NotYet
 from replace_etcd.models.plan import Member
 from replace_etcd.settings import Settings
-from tests.unit.kubernetes.test_rehearsal_pod import HELD, POD, own_pod, target_of
+from tests.support.doubles.scripted_member import HELD, POD, own_pod, target_of
 
 ADDED = Member(id="b2", name="", peer_urls=["http://peer:2380"], learner=True)
 VOTER = Member(id="b2", name=POD, peer_urls=ADDED.peer_urls, client_urls=["http://peer:2379"])

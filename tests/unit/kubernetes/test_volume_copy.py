@@ -8,7 +8,7 @@ import pytest
 from replace_etcd.kubernetes.pods import volume_copy
 from replace_etcd.kubernetes.pods.volume_copy import FILE_BYTES, FILES
 from replace_etcd.models.kept_data import OTHER_FILES
-from tests.unit.kubernetes.test_rehearsal_pod import HELD, own_pod, rehearsal
+from tests.support.doubles.scripted_member import HELD, own_pod, rehearsal
 
 
 def copy_of(folder, files, *, shell="/bin/sh", **target):

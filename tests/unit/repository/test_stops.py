@@ -46,6 +46,7 @@ EXEMPT = {
     ],
     "the Pod is ours, and a voter leaves a learner Pod by a hand-over": [
         "activities/learner_pod:_reusable_pod",
+        "activities/learner_pod:create_learner_pod",
         "activities/recovery_departed:add_learner",
         "activities/recovery_password:_delete_pods",
         "activities/recovery_workloads:_release_volume",
