@@ -156,7 +156,7 @@ async def _why_hooks_end_old_cluster(
 ) -> Failure | None:
     """Return a failure if the hooks would remove their members from a serving etcd, and may then delete their data.
 
-    A recovery undoes only what Bitnami's scripts do. After a renaming, it ends etcd before the hooks run.
+    A recovery undoes only what the known scripts do. After a renaming, it ends etcd before the hooks run.
     """
     if target.has_start_scripts or target.renaming or target.keeps_pods or not target.has_pre_stop_hook:
         return None
