@@ -114,7 +114,7 @@ def unequal_data(
             remedies=[remedy_to_diagnose(namespace)],
         )
     remedy = Remedy.of(
-        "find out which survivor has the right data, and replace no member until then",
+        "find out which survivor has the right data before you replace any member",
         why=f"{replica} has copied the leader's data, so a majority does not show which data is right",
     ).then("recover with --source POD")
     cause = f"{replica} is replaced, but the members have different data"
