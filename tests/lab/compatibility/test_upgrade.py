@@ -45,6 +45,7 @@ COMMITS = {
     "0.6.0": "df0e2ed7",
     "0.7.0": "c3c8e367",
     "0.8.0": "ad98ed50",
+    "0.9.0": "0871610d",
 }
 ALL = pytest.mark.tier("all")
 WITHIN = 240.0
@@ -120,7 +121,8 @@ def migrate(url, code, folder):
         pytest.param("0.5.0", (), {"procedure": "in-place"}, id="0.5.0 in place", marks=ALL),
         pytest.param("0.6.0", (), {"procedure": "in-place"}, id="0.6.0 in place", marks=ALL),
         pytest.param("0.7.0", (), {"procedure": "in-place"}, id="0.7.0 in place", marks=ALL),
-        pytest.param("0.8.0", (), {"procedure": "in-place"}, id="0.8.0 in place"),
+        pytest.param("0.8.0", (), {"procedure": "in-place"}, id="0.8.0 in place", marks=ALL),
+        pytest.param("0.9.0", (), {"procedure": "in-place"}, id="0.9.0 in place"),
     ],
 )
 async def test_new_workers_finish_what_old_ones_began(released, shapes, fields, database, tmp_path):
