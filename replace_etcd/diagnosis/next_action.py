@@ -22,7 +22,6 @@ from replace_etcd.diagnosis.advice.outside_template import (
     remedy_to_ask,
     remedy_to_create,
 )
-from replace_etcd.diagnosis.advice.uncompared import remedy_to_compare_in_full
 from replace_etcd.diagnosis.advice.unknown_members import remedy_for_unknown
 from replace_etcd.diagnosis.causes.table import incident_of
 from replace_etcd.diagnosis.changes.memory import (
@@ -85,6 +84,7 @@ from replace_etcd.models.etcd_diagnosis import (
     Trait,
 )
 from replace_etcd.models.in_words import enumerated
+from replace_etcd.models.large_database import remedy_to_compare_in_full
 from replace_etcd.models.plan import NOTHING_TO_REPLACE, Member, Verdict
 from replace_etcd.models.procedures import InPlace, ReplacementProcedure, Runbook
 from replace_etcd.models.remedy import Remedy, Sentence

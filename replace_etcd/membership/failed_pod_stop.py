@@ -13,6 +13,7 @@ import re
 from contextlib import suppress
 from datetime import datetime, timedelta
 
+from replace_etcd.diagnosis.advice.whose_data import remedy_to_give_up
 from replace_etcd.etcd.equality import compare_pods
 from replace_etcd.etcd.histories import Comparison, Relation
 from replace_etcd.etcd.start_script import is_behind_script
@@ -176,7 +177,7 @@ async def _objection_to_loss(
     """Return why the old data is still needed. The survivors of a large database are not compared in full so far."""
     if not is_proved:
         cause = f"that hook could delete data that the survivors are not proved to have ({comparison.why})"
-        return Failure(cause=cause, remedies=[history.remedy_to_give_up(target.survivors[0].pod)])
+        return Failure(cause=cause, remedies=[remedy_to_give_up(target.survivors[0].pod)])
     if is_hashed_quickly(target.database_bytes):
         return None
     return history.objection_to_deletion(target, await compare_pods(tools, target, pods_of_survivors(target)))

@@ -1,7 +1,9 @@
-"""What the size of a database decides: whether it is hashed, and how long a run takes. No I/O."""
+"""What the size of a database decides: how it is compared, and how long a run takes. No I/O."""
 
 import math
+from dataclasses import dataclass
 
+from replace_etcd.models.commands import ours
 from replace_etcd.models.in_words import size_in_words
 from replace_etcd.models.plan import Check
 from replace_etcd.models.remedy import Remedy
@@ -17,6 +19,15 @@ PASSES = 2
 OTHER_SECONDS = 30
 """The estimate for all steps whose duration does not depend on the size."""
 LONGEST_HASH_SECONDS = 2
+
+
+@dataclass(frozen=True)
+class FullComparison:
+    """How long every key of a large database is compared. All etcd clusters are compared at the same time."""
+
+    seconds: int = 300
+    beside_problems: bool = False
+    """Whether the report of a problem in one etcd waits for the comparisons in the other etcd clusters."""
 
 
 def usual_seconds(size: int) -> float:
@@ -51,3 +62,9 @@ def check_size(size: int) -> list[Check]:
     )
     remedy = Remedy.of("delete unneeded keys after this run").then("compact etcd")
     return [Check.warn("size", evidence, remedy)]
+
+
+def remedy_to_compare_in_full(namespace: str, seconds: int | None = None) -> Remedy:
+    """Return the command that compares all the data of one etcd, if need be with this time limit."""
+    command = ours("diagnose", user_cluster=namespace, compare_timeout=str(seconds or ""))
+    return Remedy.of("compare all of the members' data", command)

@@ -5,7 +5,6 @@ procedure that could turn into a restore makes these checks, and refuses with th
 advises.
 """
 
-from replace_etcd.diagnosis.advice.uncompared import remedy_to_compare_in_full
 from replace_etcd.diagnosis.advice.unknown_members import objection_to_stop
 from replace_etcd.diagnosis.causes.table import incident_of
 from replace_etcd.diagnosis.evidence.health import is_only_sampled
@@ -24,6 +23,7 @@ from replace_etcd.models.etcd_diagnosis import (
     Trait,
 )
 from replace_etcd.models.kinds import RECOVERY
+from replace_etcd.models.large_database import remedy_to_compare_in_full
 from replace_etcd.models.plan import Check, Impact, any_refusal, of_every_procedure
 from replace_etcd.models.recovery import (
     Action,

@@ -13,6 +13,7 @@ from replace_etcd.etcd.client import EtcdClient
 from replace_etcd.kubernetes.cluster import NODE, POD
 from replace_etcd.kubernetes.nearby import selector_text
 from replace_etcd.kubernetes.pods.member_pods import read_member_pods, read_nodes_of_members
+from replace_etcd.models.large_database import FullComparison
 from replace_etcd.observation.observe import with_every_key_compared
 from replace_etcd.observation.value import STATUS
 from replace_etcd.runtime.gather import gather
@@ -38,15 +39,6 @@ class AllEtcds:
     """The permissions without which a cluster may have been missed."""
     not_read: list[str]
     """The permissions without which the evidence is less complete."""
-
-
-@dataclass(frozen=True)
-class FullComparison:
-    """How long every key of a large database is compared. All etcd clusters are compared at the same time."""
-
-    seconds: int = 300
-    beside_problems: bool = False
-    """Whether the report of a problem in one etcd waits for the comparisons in the other etcd clusters."""
 
 
 def is_thorough(namespace: str | None, count: int, *, trusts_ready: bool) -> bool:

@@ -10,7 +10,7 @@ from typing import cast
 from replace_etcd.diagnosis.advice.cautions import Cautions, cautions_about
 from replace_etcd.diagnosis.advice.combined import remedy_for_healthy_etcd
 from replace_etcd.diagnosis.advice.outside_template import FIX_ACCESS
-from replace_etcd.diagnosis.advice.uncompared import remedy_to_compare, remedy_to_compare_in_full
+from replace_etcd.diagnosis.advice.uncompared import remedy_to_compare
 from replace_etcd.diagnosis.advice.whose_data import remedy_to_bring_back
 from replace_etcd.diagnosis.causes.table import incident_of
 from replace_etcd.diagnosis.evidence.health import is_data_compared, is_data_in_doubt, why_uncompared
@@ -28,6 +28,7 @@ from replace_etcd.models.diagnosed import Diagnosed, DiagnosedEtcd, DiagnosedMem
 from replace_etcd.models.errors import Forbidden, ReplacementError
 from replace_etcd.models.etcd_diagnosis import ActionKind, Cure
 from replace_etcd.models.invalid import did_you_mean
+from replace_etcd.models.large_database import FullComparison, remedy_to_compare_in_full
 from replace_etcd.models.record import Record
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.survey import Health, SurveyedMember
@@ -41,7 +42,7 @@ from replace_etcd.runtime.passwords import without_passwords
 from replace_etcd.runtime.token_bucket import TokenBucket
 from replace_etcd.settings import Settings
 from replace_etcd.steps.toolbox import TemporalIdentity, Toolbox
-from replace_etcd.survey.all_etcds import FEW_ETCDS, FullComparison, examine_all, is_thorough
+from replace_etcd.survey.all_etcds import FEW_ETCDS, examine_all, is_thorough
 from replace_etcd.survey.conclusions import urgency_key
 from replace_etcd.survey.forgiving import forgiving
 from replace_etcd.survey.hosted_etcds import Describe, some_of

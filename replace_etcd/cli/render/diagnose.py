@@ -12,7 +12,6 @@ from collections.abc import Sequence
 import typer
 
 from replace_etcd.cli.wording import line_of, spelled, with_spelled_commands
-from replace_etcd.diagnosis.advice.uncompared import remedy_to_compare_in_full
 from replace_etcd.diagnosis.advice.whose_data import uses_of_kept_data
 from replace_etcd.models.advice_text import printable
 from replace_etcd.models.commands import ours
@@ -20,6 +19,7 @@ from replace_etcd.models.diagnosed import Diagnosed, DiagnosedEtcd, DiagnosedMem
 from replace_etcd.models.etcd_diagnosis import Statement
 from replace_etcd.models.in_words import capitalized, counted, size_in_words
 from replace_etcd.models.kept_data import kept_line
+from replace_etcd.models.large_database import remedy_to_compare_in_full
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.survey import Health
 

@@ -2,7 +2,6 @@
 
 from replace_etcd.diagnosis.advice.outside_template import FIX_ACCESS, remedy_to_ask
 from replace_etcd.etcd.command_results import denial_in
-from replace_etcd.models.commands import ours
 from replace_etcd.models.remedy import Remedy
 
 AS_ROOT = Remedy.of(
@@ -18,9 +17,3 @@ def remedy_to_compare(said: str) -> Remedy:
         return AS_ROOT
     remedy = remedy_to_ask([said])
     return IN_LOGS if remedy is FIX_ACCESS else remedy
-
-
-def remedy_to_compare_in_full(namespace: str, seconds: int | None = None) -> Remedy:
-    """Return the command that compares all the data of one etcd, if need be with this time limit."""
-    command = ours("diagnose", user_cluster=namespace, compare_timeout=str(seconds or ""))
-    return Remedy.of("compare all of the members' data", command)

@@ -2,13 +2,13 @@
 
 from dataclasses import dataclass, field, replace
 
-from replace_etcd.diagnosis.advice.uncompared import remedy_to_compare_in_full
 from replace_etcd.diagnosis.evidence.health import is_only_sampled
 from replace_etcd.diagnosis.next_action import are_replaced_together
 from replace_etcd.diagnosis.repair.membership import remedy_to_remove
 from replace_etcd.etcd.etcdctl import belongs_to, is_address, reachable_urls
 from replace_etcd.kubernetes.ordinals import ordinal_of
 from replace_etcd.models.commands import ours
+from replace_etcd.models.large_database import remedy_to_compare_in_full
 from replace_etcd.models.plan import NOTHING_TO_REPLACE, Check, Member
 from replace_etcd.models.remedy import RESOLVE_RETRY, START_AGAIN, Remedy
 from replace_etcd.models.request import ReplacementRequest

@@ -11,13 +11,13 @@ from replace_etcd.cli.commands.diagnose import exit_code
 from replace_etcd.kubernetes.cluster import POD
 from replace_etcd.models.diagnosed import State
 from replace_etcd.models.kept_data import KeptDirectory
+from replace_etcd.models.large_database import FullComparison
 from replace_etcd.models.recovery import RecoveryRequest
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.observation import kept_data
 from replace_etcd.preflight.stages import members as members_stage
 from replace_etcd.preflight.template import describe
 from replace_etcd.survey import all_etcds, direct
-from replace_etcd.survey.all_etcds import FullComparison
 from tests.support.doubles import stateful_sets as sets
 from tests.support.etcd import etcd_checks
 from tests.support.etcd.scripted_etcd import NAMES
