@@ -134,7 +134,7 @@ class ReplaceFailedReplicas(TakesAnswers):
             outcome = Outcome.LEFT_INCOMPLETE
         elif replicas.at(Stage.PLANNED) and of_ended is Outcome.REPLACED:
             outcome = Outcome.REFUSED
-        elif replicas.at(Stage.ALREADY_RUNNING) and of_ended is Outcome.REPLACED:
+        elif (replicas.at(Stage.ALREADY_RUNNING) or replicas.state.left_out) and of_ended is Outcome.REPLACED:
             return Outcome.REFUSED if versions.other_run_is_no_success() else of_ended
         else:
             return of_ended

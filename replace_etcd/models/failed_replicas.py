@@ -205,6 +205,8 @@ class Continued(Message):
     cluster: IfSet[ClusterIdentity | None] = None
     without_quorum: IfSet[int] = 0
     """How many of the etcd clusters had no quorum when they were found."""
+    left_out: IfSet[int] = 0
+    """For how many failed replicas the state had no room."""
 
 
 class FailedReplicasResult(ReplacementResult):

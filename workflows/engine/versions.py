@@ -127,4 +127,4 @@ abandon_beats_confirmation = _patch("an-abandon-beats-a-confirmation")
 members_are_compared_in_full = _patch("members-are-compared-in-full")
 """Whether a replacement in a large etcd compares all data of the members before it deletes the old data."""
 other_run_is_no_success = _patch("another-run-is-no-success")
-"""Whether the run of many replicas is refused if it has left a replica to a replacement that was running already."""
+"""Whether the run of many replicas is refused if it has left a replica to another run, earlier or later."""

@@ -115,7 +115,8 @@ class FailedReplicas:
         self.state.not_seen = [each[:LONGEST_NOT_SEEN] for each in seen.not_seen[:MOST_NOT_SEEN]]
         if (more := len(seen.not_seen) - MOST_NOT_SEEN) > 0:
             self.state.not_seen.append(f"{more} more could not be read")
-        if (left_out := len(etcds) - len(rows)) > 0:
+        self.state.left_out = left_out = len(etcds) - len(rows)
+        if left_out:
             self.state.not_seen.append(
                 f"{left_out} more {'has' if left_out == 1 else 'have'} failed: start again"
             )

@@ -358,3 +358,10 @@ async def test_replica_is_refused_if_the_state_has_no_room_for_its_free_volumes(
     )
     result = await whole.failed(await whole.start(dry_run=True, new_volume=True))
     assert ["cannot keep track of more" in each.reason for each in result.replicas] == [True, True]
+
+
+async def test_run_that_has_no_room_for_a_failed_replica_is_no_success(whole, monkeypatch):
+    monkeypatch.setattr("workflows.fleet.replicas.MOST_REPLICAS", 1)
+    result = await whole.failed(await whole.approved())
+    assert (result.outcome, result.counts) == (Outcome.REFUSED, {"replaced": 1})
+    assert "1 more has failed: start again" in result.reason
