@@ -66,6 +66,36 @@ async def test_the_only_replacement_for_a_node_is_rolled_back(scripted, script):
     assert failure.cause.type == "RolledBack"
 
 
+async def test_the_run_for_a_node_is_abandoned_while_a_replacement_holds(scripted, script):
+    has_failed(script, "cluster-a", "cluster-b", "cluster-c")
+    script.fail("add_member", "Invalid")
+    is_guarding = script.block("stand_guard")
+    queue = f"{scripted.queue}-whole"
+    async with replacing(scripted.client, script, queue):
+        run = await scripted.client.start_workflow(
+            "ReplaceFailedReplicas", {"node": "node-2", "at_once": 2}, id=queue, task_queue=queue
+        )
+        await waiting(run)
+        await run.execute_update("approve", {"approver": "ann"})
+        await asyncio.wait_for(is_guarding.wait(), 60)
+        await asked(run)
+        await run.execute_update("resolve", {"choice": "abandon", "by": "ann"})
+        assert await end_of(run) == "left_incomplete"
+
+
+async def test_a_dead_node_is_confirmed_and_abandoned_at_once(scripted, script):
+    """Both answers have to arrive in one workflow task, so an earlier signal keeps the worker busy."""
+    script.answers["preflight"] = PreflightResult(plan=dead_node(can_move=True))
+    run = await scripted.start()
+    await asked(run)
+    await asyncio.gather(
+        run.signal("unknown"),
+        run.signal("confirm_node_down", BY_ANN),
+        run.signal("resolve", {"choice": "abandon", "by": "bob"}),
+    )
+    assert await end_of(run) == "rolled_back"
+
+
 async def test_a_node_is_deleted_while_the_plan_waits_for_approval(scripted, script):
     plan = dead_node(can_move=True)
     script.answers["preflight"] = PreflightResult(plan=plan)

@@ -207,7 +207,7 @@ def changed_inputs(history, replay, codec):
 def needed(name, given):
     """What a released activity was given, without the values that it takes for granted if they are left out."""
     if name == "preflight":
-        granted = [("drain", "node"), ("pod_disruption_budget", "delete")]
+        granted = [("drain", "node"), ("pod_disruption_budget", "delete"), ("delete_emptydir_data", True)]
         return [{field: value for field, value in given[0].items() if (field, value) not in granted}]
     return given
 
