@@ -168,7 +168,7 @@ def main(network: str, version: str, *command: str) -> int:
     """Take the lock, isolate this process, and run the server; return the exit code."""
     os.umask(0o077)
     try:
-        fcntl.flock(os.open(LOCK, os.O_CREAT | os.O_RDWR), fcntl.LOCK_EX | fcntl.LOCK_NB)
+        fcntl.flock(os.open(LOCK, os.O_CREAT | os.O_RDWR, 0o600), fcntl.LOCK_EX | fcntl.LOCK_NB)
     except BlockingIOError:
         return ANOTHER_HOST
     os.ftruncate(sys.stderr.fileno(), 0)  # the log has only the newest server's lines

@@ -11,6 +11,8 @@ from collections.abc import Iterator
 
 from replace_etcd.runtime.passwords import without_passwords
 
+LEFT_OUT = "+ (the trace of a shell is left out)"
+"""Stands for output of which nothing else remains, so that the output is not taken for empty."""
 _COLOUR = re.compile(r"\x1b\[[0-9;]{0,20}[A-Za-z]")
 _OF_ETCD = re.compile(
     r'\{"level":|\d[\w:.+-]{8,40}\t[A-Za-z]{4,6}\t|[\d-]{10} [\d:.]{8,20} [CEWNIDT] \| |raft[\d/]{10} '
@@ -65,11 +67,12 @@ def without_traces(output: str, *, is_traced: bool = False) -> str:
         kept = dict(_recognized(plain))
     else:
         kept = {i: lines[i] for i, line in plain.items() if not _is_prefixed_command(line)}
-    return "\n".join(
+    cleaned = "\n".join(
         without_passwords(kept[i]) if i in kept else line
         for i, line in enumerate(lines)
         if i in kept or i not in plain
     )
+    return LEFT_OUT if output.strip() and not cleaned.strip() else cleaned
 
 
 def without_marked_traces(output: str) -> str:

@@ -9,7 +9,13 @@ import pytest
 from aiohttp import web
 from aiohttp.test_utils import RawTestServer
 
-from replace_etcd.diagnosis.evidence.etcd_log import is_etcd_log, last_error, read_log
+from replace_etcd.diagnosis.evidence.etcd_log import (
+    error_of_script,
+    is_etcd_log,
+    last_error,
+    last_lines,
+    read_log,
+)
 from replace_etcd.kubernetes.client.admin_cluster import Configuration, KubernetesCluster
 from replace_etcd.kubernetes.client.responses import cluster_error, command_result
 from replace_etcd.kubernetes.cluster import EVENT, POD
@@ -139,6 +145,13 @@ async def test_set_v_prints_no_line_of_the_script(tmp_path):
 )
 async def test_trace_without_any_sign_is_dropped_unless_the_manifest_rules_it_out(manifest):
     assert await log_of(f"run login {SECRET}\nlogin: access denied\n", manifest) == "login: access denied\n"
+
+
+async def test_log_with_only_a_trace_is_not_empty_and_has_no_error():
+    log = await log_of(output_of("bash", "-xc", 'false "$PW"'), pod())
+    assert SECRET not in log
+    assert last_lines(log)
+    assert not error_of_script(log)
 
 
 async def test_output_without_a_trace_stays_whole():
