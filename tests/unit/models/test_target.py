@@ -104,6 +104,7 @@ def test_the_example_with_every_field_is_complete() -> None:
         "trial_claim",
         "moves_on_request",
         "has_moved",
+        "inner_log_path",
         *ProcedurePart.model_fields,
     }
     assert {*EVERY_FIELD, *later} == set(ReplacementTarget.model_fields)
