@@ -81,6 +81,7 @@ services:
     user: *user
     environment:
       <<: *database
+      USER: temporal  # the server exits if neither this variable nor /etc/passwd has a name for its user
       BIND_ON_IP: 127.0.0.1  # for all of Temporal's services and their membership ports
       FRONTEND_GRPC_PORT: "17233"
       FRONTEND_HTTP_PORT: "17243"

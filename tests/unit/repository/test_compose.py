@@ -52,6 +52,10 @@ def test_temporal_does_not_run_as_a_user_whom_the_host_may_have_too(name: str) -
     assert expanded(SERVICES[name].get("user", "1000"), {"WORKER_USER": "1234:1234"}) == "1234:1234"
 
 
+def test_the_server_has_a_name_for_a_user_whom_its_image_does_not_know() -> None:
+    assert environment_of("temporal")["USER"]
+
+
 def test_no_other_page_may_read_the_web_ui() -> None:
     (port,) = SERVICES["temporal-ui"]["ports"]
     assert environment_of("temporal-ui")["TEMPORAL_CORS_ORIGINS"] == f"http://{port.rpartition(':')[0]}"
