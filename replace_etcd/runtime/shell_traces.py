@@ -22,19 +22,21 @@ _OF_PROGRAMS = re.compile(
     r"|runtime stack:|Usage:$|  etcd \[flags\]|\t\S+\.(?:go|s):\d+|created by |[\w./@-]+\.[\w.(*)\[\]]+\(.*\)$"
     r"|(?:\w+ )?[\d:.]{8,12} +(?:INFO|WARN|ERROR|DEBUG) +==> |replace-etcd does not run "
     r"|[\w./-]+: (?:line )?\d+: .*(?:: |Killed|Terminated|Aborted|Segmentation)"
+    r"|[\w./-]+: (?:-c|eval): line \d+: (?:syntax error|unexpected EOF)|(?i:\[(?:error|fatal)\]|(?:error|fatal):) "
 )
-"""A crash of a Go program, a line of a chart's logger or of our wrapper, and an error of the shell itself."""
+"""A crash of a Go program, a line of a chart's logger or of our wrapper, and an error of the shell or with a level."""
 
 _MARKED = re.compile(r"\++(?![-+=]|$)")
 """The beginning of a trace with the default `PS4` of any shell, or with another that begins with a plus sign."""
-_MARKED_IN_LINE = re.compile(r"(?<=[.:]) ?\++ ")
-"""A trace that follows output without a line break, such as `waiting...`."""
+_MARKED_IN_LINE = re.compile(r"(?<=[.:]) ?\++ |(?<![\sA-Z\d+-])\++ ")
+"""A trace that follows output without a line break, such as `waiting...` or the body of a response."""
 _SHELL_CODE = re.compile(
     r"(?:^|[\s>])(?:'\[' |\[\[? .* \]\]?(?:;|$)|exit \d+$|exec \S*etcd(?: |$)|set [-+][a-z]+\b|(?:echo|printf) )"
     r'|PS4=|>&2|2>|; (?:then|do)$|"\$[{(\w@]| (?:\|\||&&) '
 )
 _COMMAND = re.compile(r"(?:^|\s)(?:--?[a-zA-Z]|[A-Z][A-Z\d_]+=|\S*etcdctl [a-z]+ )")
-_SENTENCE_START = re.compile(r"[A-Za-z][a-z]* ")
+_SENTENCE_START = re.compile(r"[A-Za-z][a-z]* (?!\d+:|[A-Z][a-z]{2} +\d)")
+"""The first word of a message, unless a line number or a date follows, as in a `PS4`."""
 _ERROR = re.compile(
     r"(?i)(?<![^\s\[(\"=])(?:error|fatal|panic|warn(?:ing)?|fail(?:s|ed|ure)?|cannot|can't|couldn't|unable|denied"
     r"|refused|invalid|unsupported|unknown|unbound|unhealthy|unreachable|missing|required|usage|not|no such|no space"

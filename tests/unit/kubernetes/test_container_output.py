@@ -128,6 +128,32 @@ async def test_errors_of_programs_and_of_the_shell_stay(script, error):
     assert SECRET not in log
 
 
+@pytest.mark.parametrize("options", ["-c", "-xc"])
+async def test_syntax_error_of_an_inline_script_stays(options):
+    script = 'if [ -n "$PW" ] then echo yes; fi'
+    log = await log_of(output_of("bash", options, script), pod(["bash", options, script]))
+    assert "syntax error near unexpected token" in error_of_script(log)
+
+
+@pytest.mark.parametrize(
+    "error",
+    [
+        "ERROR: the volume is of an older release; run /migrate && kubectl delete pod a",
+        "[fatal] to start on this volume, run echo yes >/disk/confirmed",
+    ],
+)
+async def test_error_that_advises_a_command_is_no_trace(error):
+    log = f"Checking the volume\n{error}\n"
+    assert await log_of(log, pod()) == log
+
+
+@pytest.mark.parametrize("prefix", ["Line $LINENO: ", "$(date) "])
+async def test_single_traced_command_is_no_sentence(prefix):
+    written = output_of("bash", "-c", f"PS4='{prefix}'; set -x; true -u root:$PW")
+    assert SECRET in written
+    assert SECRET not in await log_of(written, pod())
+
+
 async def test_set_v_prints_no_line_of_the_script(tmp_path):
     (tmp_path / "start.sh").write_text(f'set -v\ntrue login {SECRET}\necho "{ERROR}" >&2\n')
     assert await log_of(output_of("bash", str(tmp_path / "start.sh")), pod()) == f"{ERROR}\n"
@@ -203,6 +229,15 @@ async def test_event_of_a_probe_or_a_hook_has_no_trace(message):
     assert SECRET not in event.message
     assert event.message.startswith(message[:22])
     assert "setup" in event.message
+
+
+@pytest.mark.parametrize("body", ['{"error":"no leader"}', "(request failed)", "etcd is unhealthy"])
+async def test_trace_of_a_probe_may_follow_a_body_without_a_line_break(body):
+    """The kubelet appends a probe's standard error to its standard output."""
+    message = f"Readiness probe failed: {body}+ curl -u root:{SECRET} localhost:2379/health\n"
+    async with api_server(pod(), event=message) as cluster:
+        (event,) = await cluster.find(EVENT, "shop")
+    assert event.message.strip() == f"Readiness probe failed: {body}"
 
 
 def test_error_of_a_command_has_no_trace_and_no_password():
