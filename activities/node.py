@@ -39,7 +39,6 @@ from replace_etcd.kubernetes.edits.out_of_service import taint_holders
 from replace_etcd.kubernetes.edits.patches import added, guarded_patch
 from replace_etcd.kubernetes.objects import Node, Pod
 from replace_etcd.kubernetes.placement.nodes import is_planned_node
-from replace_etcd.kubernetes.pods.utility_pod import mounts_data
 from replace_etcd.kubernetes.waits import until_gone
 from replace_etcd.membership.failed_pod_release import why_kept_stopped
 from replace_etcd.membership.failed_pod_stop import must_lose_nothing_by_hook, must_lose_nothing_by_stop
@@ -227,8 +226,8 @@ class NodeActivities(Activities):
 
     @step(
         "check that {target.replica} still fails",
-        start_to_close_timeout=timedelta(minutes=2),
-        schedule_to_close_timeout=timedelta(seconds=400),
+        start_to_close_timeout=MONTH,
+        retry_for=timedelta(seconds=400),
         interruptible=True,
         only_reads=True,
     )
@@ -239,7 +238,7 @@ class NodeActivities(Activities):
         probe is needed. Raises `Recovered` if the member answers, and `PreconditionFailed` if a survivor fails.
         """
         target = input.target
-        if not target.is_stopped_before_removal and mounts_data(target):
+        if not target.is_stopped_before_removal and target.data_volume.outlives_pod:
             await must_lose_nothing_by_hook(self._tools, target)
         left = await seconds_to_watch(self._tools, input, began=time.monotonic()) - LEFT_TO_EVICTION_SECONDS
         if target.is_proved_wrong:

@@ -24,6 +24,7 @@ from replace_etcd.kubernetes.objects import Container, ContainerStatus, NotFound
 from replace_etcd.kubernetes.pods import trial_pod
 from replace_etcd.kubernetes.waits import wait_for
 from replace_etcd.membership.stop_hooks import read_hooks
+from replace_etcd.models import changed
 from replace_etcd.models.errors import Forbidden, NotSent, NotStarted, NotYet, PreconditionFailed
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.large_database import is_hashed_quickly
@@ -190,6 +191,7 @@ async def _compare(tools: Toolbox, target: ReplacementTarget) -> JudgedVolume:
     try:
         is_other = any(other.replica == target.replica for other in target.other_members)
         own = await with_own_volume(tools, target) if is_other else target
+        own = changed(own, volume_to_leave="", utility_node="")  # unlike the utility Pod of a move
         if not trial_pod.can_mount_volume(own):
             return _unknown(f"no second pod can mount {own.data_volume}")
         async with trial_pod.started(tools, trial_pod.trial_pod(own, tools.settings)) as pod:

@@ -142,7 +142,10 @@ def _question(target: ReplacementTarget, evidence: str, compared: Compared) -> F
         [target.replica],
         target.survivors[0].pod,
         client_secret=target.client_secret,
-        start_options=procedure_of(target).start_options(target),
+        start_options={
+            **procedure_of(target).start_options(target),
+            "new_volume": bool(target.volume_to_leave),
+        },
     )
     sides = f". {compared.own}, and {compared.majority}" if compared.own else ""
     return Failure(cause=f"{evidence}{sides}", remedies=[remedy])

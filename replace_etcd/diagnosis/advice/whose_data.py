@@ -15,7 +15,7 @@ def remedy_to_decide(
     *,
     described: Sequence[str] = (),
     client_secret: str = "",
-    start_options: Mapping[str, str] | None = None,
+    start_options: Mapping[str, str | bool] | None = None,
 ) -> Remedy:
     """Return one command for each choice: the data of one of the `outsiders`, or that of the majority with `survivor`.
 

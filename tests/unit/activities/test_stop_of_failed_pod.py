@@ -12,6 +12,7 @@ from replace_etcd.etcd.histories import Comparison, Relation
 from replace_etcd.kubernetes.cluster import CONFIG_MAP, NODE, POD
 from replace_etcd.kubernetes.edits.stopped_pod import FINALIZER
 from replace_etcd.kubernetes.pods import trial_pod
+from replace_etcd.kubernetes.pods.utility_pod import node_affinity
 from replace_etcd.membership import failed_pod_stop
 from replace_etcd.models import changed
 from replace_etcd.models.errors import NotYet, PreconditionFailed
@@ -147,6 +148,40 @@ def test_hook_on_a_host_path_refuses_before_the_removal(volume):
     volume(UNKNOWN)
     world = run("watch_failed_member", Phase.DRAINING, on_host_path, hook(REMOVING))
     assert isinstance(world.error, PreconditionFailed)
+
+
+MOVES = target(volume_to_leave="pv-1", utility_node="node-1")
+
+
+@pytest.mark.parametrize("procedure", [in_place, both()])
+@pytest.mark.parametrize(
+    ("action", "found", "is_refused"),
+    [
+        (REMOVING, ONLY_COPY, True),
+        (REMOVING, UNKNOWN, True),
+        (REMOVING, PROVED, False),
+        (HARMLESS, ONLY_COPY, False),
+    ],
+)
+def test_no_hook_runs_on_unproved_data_of_a_volume_that_is_left(procedure, action, found, is_refused, volume):
+    volume(found)
+    world = run("watch_failed_member", Phase.DRAINING, procedure, MOVES, hook(action))
+    assert ("--source kube-etcd-0" in str(world.error)) if is_refused else world.error is None
+
+
+def test_volume_that_is_left_is_read_on_its_own_node(monkeypatch):
+    readers = []
+
+    async def compare(_tools, _target, pod):
+        readers.append(pod)
+        return PROVED
+
+    monkeypatch.setattr(trial_pod, "started", lambda _tools, manifest: nullcontext(manifest))
+    monkeypatch.setattr(failed_pod_stop, "compare_with_survivors", compare)
+    run("watch_failed_member", Phase.DRAINING, MOVES, hook(REMOVING))
+    (reader,) = readers
+    assert reader.claim_names
+    assert reader.spec["affinity"] == node_affinity(NODE_2)
 
 
 @pytest.mark.parametrize(

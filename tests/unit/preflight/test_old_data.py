@@ -177,6 +177,13 @@ def test_the_run_stops_with_the_comparison_and_both_commands(relation, facts, er
     ]
 
 
+def test_the_choice_of_the_survivors_data_still_moves_the_member():
+    with pytest.raises(PreconditionFailed) as raised:
+        judged(Relation.ANOTHER, in_place=True, volume_to_leave="pv-1")
+    (remedy,) = after(raised.value.failure).remedy
+    assert remedy.commands[-1].endswith("--source kube-etcd-0 --procedure in-place --new-volume")
+
+
 @pytest.mark.parametrize("has_room", [True, False])
 def test_a_chosen_source_keeps_the_data_if_there_is_room(has_room):
     target = TARGET.model_copy(update={"source": "kube-etcd-0"})

@@ -17,7 +17,7 @@ from workflows.engine.activities import MAXIMUM_RETRY_INTERVAL, Timeouts, timeou
 
 HASH_OR_COMPARE = {
     *("preflight", "hold_failed_pod", "evict_failed_pod", "create_learner_pod", "create_utility_pod"),
-    *("remove_member", "disarm_alarm_of_removed_member", "verify_replacement"),
+    *("remove_member", "disarm_alarm_of_removed_member", "verify_replacement", "watch_failed_member"),
     *("plan_recovery", "examine_data", "examine_departed_data", "verify_recovery", "verify_added_members"),
 }
 
