@@ -215,6 +215,7 @@ async def unknown_error(product):
     await product.backend.until_waiting("CrashLoopBackOff")
 
 
+OTHER_FILES = ".replace-etcd-other-files"
 DISTROLESS = "quay.io/coreos/etcd:v3"
 WITHOUT_SHELL = Reset(
     patch=[setting(f"{CONTAINER}/image", DISTROLESS)],
@@ -238,8 +239,12 @@ async def test_old_data_is_kept_until_the_new_member_is_verified(product, situat
             return progress.outcome or any(step.name == "clean_data_directory" for step in progress.steps)
 
         assert await eventually(has_wiped, "the wipe") is True, (await product.progress(handle)).reason
-        assert {"member", "db"} <= set((await product.backend.on_volume("ls .replace-etcd-old-*")).split())
+        assert "member" in (await product.backend.on_volume("ls .replace-etcd-old-*")).split()
         result = await product.result(handle)
         await judge(product, situation, before, result)
         assert f".replace-etcd-old-{result.old_member_id}" in "\n".join(result.plan.actions)
-        assert (result.left, await product.backend.on_volume("ls -A")) == ([], "member\n")
+        assert (await product.backend.on_volume("ls -A")).split() == [OTHER_FILES, "member"]
+        assert "db" in (await product.backend.on_volume(f"ls {OTHER_FILES}")).split(), (
+            "somebody has put it there"
+        )
+        assert [OTHER_FILES in left for left in result.left] == [True]
