@@ -37,6 +37,8 @@ _SHELL_CODE = re.compile(
 _COMMAND = re.compile(r"(?:^|\s)(?:--?[a-zA-Z]|[A-Z][A-Z\d_]+=|\S*etcdctl [a-z]+ )")
 _SENTENCE_START = re.compile(r"[A-Za-z][a-z]* (?!\d+:|[A-Z][a-z]{2} +\d)")
 """The first word of a message, unless a line number or a date follows, as in a `PS4`."""
+_SMALL_WORD = re.compile(r" (?:the|this|to|is|are|was|has|must|needs|with|without) ")
+"""A word that a message has before it names an option or a variable, and that a command does not have."""
 _ERROR = re.compile(
     r"(?i)(?<![^\s\[(\"=])(?:error|fatal|panic|warn(?:ing)?|fail(?:s|ed|ure)?|cannot|can't|couldn't|unable|denied"
     r"|refused|invalid|unsupported|unknown|unbound|unhealthy|unreachable|missing|required|usage|not|no such|no space"
@@ -92,8 +94,10 @@ def _is_sign_of_trace(line: str) -> bool:
 
 def _is_prefixed_command(line: str) -> bool:
     """Whether the line may be the trace of a `PS4` that was set where neither the log nor the manifest shows it."""
-    is_other = _SENTENCE_START.match(line) or _ERROR.search(line) or _OF_PROGRAMS.match(line)
-    return not is_other and bool(_COMMAND.search(line))
+    command = _COMMAND.search(line)
+    if command is None or _SMALL_WORD.search(line, 0, command.start() + 1):
+        return False
+    return not (_SENTENCE_START.match(line) or _ERROR.search(line) or _OF_PROGRAMS.match(line))
 
 
 def _marked_lines(lines: dict[int, str]) -> set[int]:

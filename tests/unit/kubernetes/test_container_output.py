@@ -140,6 +140,8 @@ async def test_syntax_error_of_an_inline_script_stays(options):
     [
         "ERROR: the volume is of an older release; run /migrate && kubectl delete pod a",
         "[fatal] to start on this volume, run echo yes >/disk/confirmed",
+        "[entrypoint] refusing to start on a restored volume without ALLOW_RESTORED=true",
+        "start.sh: this volume is too old for --data-dir",
     ],
 )
 async def test_error_that_advises_a_command_is_no_trace(error):
