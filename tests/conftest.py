@@ -64,6 +64,9 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 def pytest_configure(config: pytest.Config) -> None:
     """Register the marker, and keep tests from writing to the audit store of whoever runs them."""
     os.environ[AUDIT] = ""
+    os.umask(
+        0o022
+    )  # a worker of pytest starts as our commands do, with their mask; other users read a test's files
     if not hasattr(config, "workerinput"):  # pytest's workers inherit it
         ledger.begin(config)
         os.environ.update(FRUGAL)

@@ -26,12 +26,6 @@ CORRECTED = (
 """Defaults of earlier schemas that no longer apply: a request with such a value differs from one without it."""
 REUSED = {"0.1.0": "removed or renamed: schemas > Replacement > "}
 """Since 0.3.0, that name belongs to another schema. The routes still compare the fields of the schema of 0.1.0."""
-DELETED = ("replace_etcd.by_hand.", "replace_etcd.record.by_hand.")
-"""The classes that wrote the script which finished a replacement by hand."""
-
-
-def kept(names):
-    return {name: value for name, value in names.items() if not name.startswith(DELETED)}
 
 
 @pytest.fixture(scope="module")
@@ -65,12 +59,14 @@ def test_released_names_can_be_imported(release):
 
 @pytest.mark.parametrize("release", RELEASES)
 def test_released_classes_have_their_methods_and_fields(release):
-    assert [*classes.missing(kept(RELEASED[release]["classes"]))] == []
+    assert [*classes.missing(classes.not_deleted(RELEASED[release]["classes"]))] == []
 
 
 @pytest.mark.parametrize("release", RELEASES)
 def test_released_constructors_methods_and_functions_take_their_arguments(release):
-    released, *later = (kept(RELEASED[each]["signatures"]) for each in RELEASES[RELEASES.index(release) :])
+    released, *later = (
+        classes.not_deleted(RELEASED[each]["signatures"]) for each in RELEASES[RELEASES.index(release) :]
+    )
     assert [*signatures.broken(released, later)] == []
 
 

@@ -12,6 +12,12 @@ from tests.support.repository.documents import section
 
 PACKAGES = ("activities", "replace_etcd", "workflows")
 OF_CLASSES = ("activities/**/*.py", "workflows/**/*.py")
+DELETED = ("replace_etcd.by_hand.", "replace_etcd.record.by_hand.")
+"""The classes that wrote the script which finished a replacement by hand."""
+
+
+def not_deleted(names):
+    return {name: value for name, value in names.items() if not name.startswith(DELETED)}
 
 
 def modules():

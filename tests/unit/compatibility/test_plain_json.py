@@ -14,6 +14,7 @@ from replace_etcd.kubernetes.cluster import POD, AdminCluster, Kind, gone
 from replace_etcd.kubernetes.shapes.config_maps import ConfigMaps
 from replace_etcd.observation.value import MemberEvidence
 from replace_etcd.steps.toolbox import Toolbox
+from tests.support.releases.classes import not_deleted
 from tests.support.releases.kept import RELEASES, SURFACE
 
 PLAIN = {"metadata": {"name": "etcd-0", "uid": "1"}}
@@ -63,7 +64,9 @@ def takes_a_view(method):
 def test_every_released_method_that_takes_a_view_has_an_adapter():
     expected = set()
     for release in RELEASES:
-        for path, members in json.loads((SURFACE / release / "classes.json").read_text()).items():
+        for path, members in not_deleted(
+            json.loads((SURFACE / release / "classes.json").read_text())
+        ).items():
             released = resolve_name(":".join(path.rsplit(".", 1)))
             if released in (AdminCluster, KubernetesCluster):  # the client converts its arguments itself
                 continue

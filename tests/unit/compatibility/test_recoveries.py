@@ -213,5 +213,5 @@ def test_each_recorded_target_gets_its_recorded_plan():
     assert len({each.recovery.procedure for each in plans}) >= 3
     for plan in plans:
         # An addition promises less than it did: a departed member may have writes that cannot be compared.
-        actions = [each.replace("lose no write: ", "lose no write of the voters: ") for each in plan.actions]
+        actions = [each.replace("no write: kube-", "no write of the voters: kube-") for each in plan.actions]
         assert procedure_of(plan.recovery).plan(plan.recovery) == actions
