@@ -84,7 +84,9 @@ def test_emptydir_data_is_deleted_only_on_request(
 
 
 def test_emptydir_data_cannot_be_both_kept_and_deleted() -> None:
-    result = CliRunner().invoke(app, ["start", "-n", "a", "--delete-emptydir-data", "--keep-emptydir-data"])
+    result = CliRunner().invoke(
+        app, ["start", "--user-cluster", "a", "--delete-emptydir-data", "--keep-emptydir-data"]
+    )
     assert (result.exit_code, "give only one of" in result.output) == (2, True)
 
 

@@ -81,6 +81,7 @@ def replacement_is(chain, phase):
 SEEN = Named(
     "observation",
     has_majority=False,
+    following=[],
     etcdctl=None,
     why_no_trial_client=None,
     without_learner_pods=lambda: Named("own pods", has_majority=False),
@@ -222,6 +223,10 @@ CASES = [
             ],
             "the source is no pod of it": [inputs(source=f"{ETCD}-7")],
             "an undo": [inputs(action=Action.UNDO)],
+            "a deletion, and the members were only sampled": [
+                inputs(action=Action.DELETE_OLD_DATA),
+                answers(is_only_sampled=True, with_every_key_compared=SEEN),
+            ],
             "the choice is refused": [choice(checks=[REFUSED])],
             "the target is refused": [answers(plan_target=Judged(TARGET, [REFUSED]))],
             "the memory is refused": [answers(check_memory=[REFUSED])],
