@@ -40,6 +40,7 @@ def cluster(monkeypatch):
     cluster = ScriptedEtcd()
     etcd = stateful_set()
     etcd["metadata"]["uid"] = TARGET.stateful_set_uid
+    etcd["spec"]["updateStrategy"] = {"type": "OnDelete"}  # else each remedy begins with that strategy
     cluster.objects = {("statefulsets", TARGET.stateful_set): etcd}
     return cluster
 
@@ -77,7 +78,7 @@ async def test_pod_that_cannot_be_scheduled(scripted, cluster, in_place, failing
     cause += ": no node that fits has enough cpu"
     assert told.failure == Failure(step=failing, cause=cause, said=SCHEDULER)
     remedy, retry = told.remedy
-    assert (remedy.sentence.startswith("free or add cpu"), retry) == (True, RETRY)
+    assert ("OnDelete, too. Free or add cpu" in remedy.sentence, retry) == (True, RETRY)
 
     await run.execute_update("resolve", ABANDON)
     _, result = await scripted.failure(run)
