@@ -52,7 +52,7 @@ async def fail_with_an_alarm_and_an_unknown_error(product):
 
 
 async def old_data_marker(product):
-    """The inode of a file in the failed member's old data, by path; empty once the file is deleted."""
+    """The inode of a file that somebody has put into the failed member's old data, by path."""
     return {path: inode for path, inode in (await product.lab.files()).items() if path.endswith("/marker")}
 
 
@@ -93,4 +93,6 @@ async def test_held_run_guards_the_survivors_and_the_next_run_deletes_the_old_da
         await nothing_left(product)
         replaced(result, await product.judgement())
         assert result.new_member_id == left.new_member_id
-        assert await old_data_marker(product) == {}
+        assert [path for path in await product.lab.files() if "/.replace-etcd-old-" in path] == []
+        ((moved_to, kept),) = (await old_data_marker(product)).items()
+        assert ("/.replace-etcd-other-files/" in moved_to, kept) == (True, inode)

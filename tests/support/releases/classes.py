@@ -12,8 +12,13 @@ from tests.support.repository.documents import section
 
 PACKAGES = ("activities", "replace_etcd", "workflows")
 OF_CLASSES = ("activities/**/*.py", "workflows/**/*.py")
-DELETED = ("replace_etcd.by_hand.", "replace_etcd.record.by_hand.")
-"""The classes that wrote the script which finished a replacement by hand."""
+DELETED = (
+    "replace_etcd.by_hand.",
+    "replace_etcd.record.by_hand.",
+    "replace_etcd.kubernetes.pods.volume_contents.VolumeContents",
+    "replace_etcd.kubernetes.pods.volume_contents:VolumeContents",
+)
+"""The classes that the contract names as exceptions."""
 
 
 def not_deleted(names):
