@@ -160,8 +160,8 @@ class RecoverEtcd(RunWorkflow):
         if declined:
             raise Ended(Outcome.DECLINED, *declined)
 
-    async def _confirm_plan(self, reset: ResetExamined | None) -> None:
-        await confirm_plan(self._run, reset)
+    async def _confirm_plan(self) -> None:
+        await confirm_plan(self._run)
 
     def check_answer(self, name: str, answer: Input) -> None:
         """Also require that an approval names etcd's StatefulSet in `confirm`."""

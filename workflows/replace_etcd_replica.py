@@ -13,7 +13,6 @@ from typing import Any
 
 from temporalio import workflow
 
-from workflows.engine import versions
 from workflows.engine.activities import start
 from workflows.engine.answers import accept
 from workflows.engine.errors import Halted, StepFailed, Stopped
@@ -62,10 +61,10 @@ class ReplaceEtcdReplica(RunWorkflow):
         Only `ReplaceFailedReplicas` passes `approved`, after people have approved this plan together with others.
         """
         self._run.report.begin(accept(ReplacementRequest, submitted))
-        self.listen()
         parent = Parent(approved) if approved else None
         self._run.audit.parent = parent
         self._run.rollback.parent = parent
+        self.listen()
         return await self._carry_out(partial(self._replace, parent))
 
     async def _replace(self, parent: Parent | None, unfinished: ResetExamined | None) -> ReplacementResult:
@@ -157,16 +156,12 @@ class ReplaceEtcdReplica(RunWorkflow):
             except StepFailed as error:
                 await self._run.rollback.hold(error, self._run.request.limits)
 
-    async def _confirm_plan(self, reset: ResetExamined | None) -> None:
-        await planning.confirm_plan(self._run, reset)
+    async def _confirm_plan(self) -> None:
+        await planning.confirm_plan(self._run)
 
     async def _conclude_audit(self) -> None:
         self._run.snapshot_copy.cancel()  # not at a reset, because the copy may be the only snapshot
         await super()._conclude_audit()
-
-    def _publish_stop(self) -> None:
-        versions.mark_command_after_background_task()
-        super()._publish_stop()
 
 
 @contextmanager

@@ -14,7 +14,6 @@ from typing import Any
 from temporalio import workflow
 from temporalio.exceptions import ApplicationError
 
-from workflows.engine import versions
 from workflows.engine.answers import Rejections, TakesAnswers, accept
 from workflows.engine.audit import AuditTrail
 from workflows.engine.questions import APPROVAL
@@ -129,16 +128,13 @@ class ReplaceFailedReplicas(TakesAnswers):
     def _worst_outcome(self) -> Outcome:
         """Some replicas have no outcome: a child may hold, others never start, or somebody else's run has them."""
         replicas = self._replicas
-        of_ended = worst_outcome(replicas.state.replicas)
         if replicas.held:
-            outcome = Outcome.LEFT_INCOMPLETE
-        elif replicas.at(Stage.PLANNED) and of_ended is Outcome.REPLACED:
-            outcome = Outcome.REFUSED
-        elif (replicas.at(Stage.ALREADY_RUNNING) or replicas.state.left_out) and of_ended is Outcome.REPLACED:
-            return Outcome.REFUSED if versions.other_run_is_no_success() else of_ended
-        else:
-            return of_ended
-        return outcome if outcome is not of_ended and versions.abandoned_run_is_no_success() else of_ended
+            return Outcome.LEFT_INCOMPLETE
+        of_ended = worst_outcome(replicas.state.replicas)
+        is_any_left = (
+            replicas.at(Stage.PLANNED) or replicas.at(Stage.ALREADY_RUNNING) or replicas.state.left_out
+        )
+        return Outcome.REFUSED if is_any_left and of_ended is Outcome.REPLACED else of_ended
 
     async def _replace_all(self) -> str:
         """Run a few replacements at a time until all have ended; returns the reason if some were never started."""

@@ -7,7 +7,6 @@ Any client of Temporal can write any name into an answer. So a worker may insist
 API has noted in the audit database after the sender signed in.
 """
 
-import asyncio
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, ClassVar, TypeVar
 
@@ -17,7 +16,6 @@ from temporalio.api.failure.v1 import ApplicationFailureInfo, Failure
 from temporalio.common import RawValue
 from temporalio.exceptions import ApplicationError
 
-from workflows.engine import versions
 from workflows.engine.audit import ONLY_VERIFIED, AuditTrail
 from workflows.engine.questions import Asker
 
@@ -169,8 +167,7 @@ class TakesAnswers:
         """Take signals from now on. The SDK delivers the signals of the first task before the run has its input."""
         self._is_listening = True
         for name, data in self._early_signals:
-            # Deferred, because recorded histories have these signals' commands after those of the workflow's `run`.
-            asyncio.get_running_loop().call_soon(self._take_signal, name, data)
+            self._take_signal(name, data)
 
     def validate_update(self, name: str, data: Any) -> None:
         """Reject an update that fails a check."""
@@ -211,9 +208,7 @@ class TakesAnswers:
         self._asker.must_wait_for(_choice_of(name, answer))
 
     def _must_be_verified(self, name: str, answer: Input) -> bool:
-        if not (self.only_verified and _choice_of(name, answer) in LET_A_RUN_CONTINUE):
-            return False
-        return name == "approve" or versions.every_answer_is_verified()
+        return self.only_verified and _choice_of(name, answer) in LET_A_RUN_CONTINUE
 
     def accept_answer(self, name: str, answer: Input) -> None:
         """Act on an answer that has passed the checks."""
@@ -231,8 +226,6 @@ class TakesAnswers:
     def _take_signal(self, name: str, data: Any) -> None:
         if not self._is_listening:
             self._early_signals.append((name, data))
-            return
-        if not versions.signals_are_answers():
             return
         by = ""
         try:

@@ -12,7 +12,7 @@ from typing import Any, Protocol
 from temporalio import workflow
 from temporalio.exceptions import ActivityError
 
-from workflows.engine import delivery, versions
+from workflows.engine import delivery
 from workflows.engine.activities import start
 from workflows.engine.errors import failure_of
 from workflows.engine.request import EtcdRequest, Request
@@ -155,7 +155,6 @@ class AuditTrail:
         if sent_as is not None and (parent := workflow.info().parent):
             data[IN_PARENT] = parent.workflow_id
         if not self._subject:
-            versions.mark_early_answer_deferred()
             self._answered_before_start.append((kind, data))
             return
         self.note(kind, **data)
@@ -259,7 +258,6 @@ class AuditTrail:
 
     def _publish_end(self) -> None:
         """Follow a background task with a command, so that a replay does not merge its workflow task with the next."""
-        versions.mark_command_after_background_task()
         self._changed()
 
     def _undelivered(self) -> Sequence[AuditEvent]:

@@ -42,7 +42,7 @@ class StepFailed(Exception):
     @property
     def lacks_earlier_changes(self) -> bool:
         """Whether the workflow was reset, so that this run may not know all changes that have to be rolled back."""
-        # The name under which histories have the error `EarlierChangesUnknown`.
+        # The type of the error `EarlierChangesUnknown`.
         return self.kind == "MoreToPutBack"
 
     @property

@@ -11,7 +11,6 @@ from typing import Any, NoReturn
 
 from temporalio import workflow
 
-from workflows.engine import versions
 from workflows.engine.errors import GIVES_UP, StepFailed, Stopped
 from workflows.engine.questions import Questions
 from workflows.engine.report import RunReport
@@ -58,8 +57,7 @@ class Holds(ABC):
         async with self._waiting_for_nodes(why):
             resolution, confirmation = await self._questions.ask_about_nodes(limits.hold, why, choices)
         # Both answers can arrive in one workflow task, as while no worker runs.
-        is_abandoned = resolution is not None and not _is_retry(resolution)
-        if confirmation and is_abandoned and versions.abandon_beats_confirmation():
+        if resolution is not None and not _is_retry(resolution):
             confirmation = None
         if confirmation is None and not _is_retry(resolution):
             await self._give_up_on_nodes(why, resolution)

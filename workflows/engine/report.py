@@ -191,7 +191,7 @@ class RunReport(Generic[RequestT]):
         self._ending = self._explain(outcome, reason, stays)
         if outcome is self.kind.success:
             self._steps.enter(Phase.DONE)
-        self._steps.end()  # `enter` would add a command that the histories of failed runs lack
+        self._steps.end()
         workflow.upsert_search_attributes([OUTCOME.value_set(outcome.value)])
         self.show()
         result = self._result(outcome)

@@ -9,7 +9,6 @@ import asyncio
 from temporalio import workflow
 from temporalio.exceptions import ActivityError
 
-from workflows.engine import versions
 from workflows.engine.activities import start
 from workflows.engine.audit import AuditTrail
 from workflows.engine.errors import failure_of
@@ -23,6 +22,8 @@ with workflow.unsafe.imports_passed_through():
 
 SUMMARY = "the workflow was reset"
 WORDS = "examining the reset of the workflow"
+FIRST_TASK_IS_RESET = "the-first-task-is-reset"
+APPROVAL_FOLLOWS_A_RESET = "the-approval-follows-a-reset"
 
 
 class Resets:
@@ -40,30 +41,24 @@ class Resets:
 
     def begin(self) -> None:
         """Start watching for resets. A reset to the first task precedes this call, so only the run ID shows it."""
-        is_reset = _may_be_reset() and versions.first_task_is_reset()
-        self._known_seed = None if is_reset else workflow.random_seed()
+        self._known_seed = None if _was_reset_before(FIRST_TASK_IS_RESET) else workflow.random_seed()
         # Wake the event loop at a reset: the SDK checks wait conditions only if the loop has something to run.
         loop = asyncio.get_running_loop()
         workflow.register_random_seed_callback(lambda _: _wake(loop))
 
     def note_approval(self) -> None:
         """Detect a reset by the run ID, because the SDK delivers a repeated approval before the new seed."""
-        if not self.latest and _may_be_reset() and versions.approval_follows_a_reset():
+        if not self.latest and _was_reset_before(APPROVAL_FOLLOWS_A_RESET):
             self._known_seed = None
 
     def has_happened(self) -> bool:
         """Whether there is a reset that is not examined yet, after which the run starts again."""
-        return self._known_seed != workflow.random_seed() and versions.reset_restarts_the_run()
-
-    def note_planned_in(self, run_id: str) -> None:
-        """Detect a reset to the first task by the run ID in a plan, its only sign in a history of release 0.7.0."""
-        if not self.latest and run_id not in ("", workflow.info().original_execution_run_id):
-            self._known_seed = None
+        return self._known_seed != workflow.random_seed()
 
     async def examine_new(self, phase: Phase, user_cluster: str = "") -> ResetExamined | None:
         """Examine the reset that has happened since the last call; None if there was no reset."""
         examined = None
-        while self._known_seed != workflow.random_seed() and versions.reset_is_examined():
+        while self.has_happened():
             self._known_seed = workflow.random_seed()
             self.latest = examined = await _examine(user_cluster)
             times = examined.model_dump(include={"started_at", "finished_at", "attempts"})
@@ -82,10 +77,15 @@ def _wake(loop: asyncio.AbstractEventLoop) -> None:
     loop.call_soon(lambda: None)
 
 
-def _may_be_reset() -> bool:
-    """Whether the run ID has changed. Always true in a replay, in which the caller's patch marker decides."""
+def _was_reset_before(marker: str) -> bool:
+    """Whether the run ID had changed when the workflow first came to this point.
+
+    A later reset replays this point under yet another ID, so the answer is stored in the history: `workflow.patched`
+    writes the marker outside a replay, and in a replay returns whether the history has the marker.
+    """
     info = workflow.info()
-    return info.run_id != info.original_execution_run_id or workflow.unsafe.is_replaying()
+    has_new_id = info.run_id != info.original_execution_run_id
+    return (has_new_id or workflow.unsafe.is_replaying()) and workflow.patched(marker)
 
 
 async def _examine(user_cluster: str) -> ResetExamined:

@@ -15,7 +15,6 @@ from typing import Any, ClassVar, Generic, NoReturn, TypeVar, cast
 from temporalio import workflow
 from temporalio.exceptions import ApplicationError
 
-from workflows.engine import versions
 from workflows.engine.activities import Activity, InputT, ResultT
 from workflows.engine.answers import TakesAnswers
 from workflows.engine.audit import AuditTrail
@@ -41,7 +40,7 @@ StepsT = TypeVar("StepsT", bound=StepRunner)
 ReportT_co = TypeVar("ReportT_co", bound=RunReport[Any], covariant=True)
 Work = Callable[[ResetExamined | None], Awaitable[ReplacementResult]]
 """A whole run. After a reset, the argument says what the run's record shows."""
-ComparePlan = Callable[[ResetExamined | None], Awaitable[None]]
+ComparePlan = Callable[[], Awaitable[None]]
 """Observes and plans again. Raises if the cause is gone, or if the plan would now do something else."""
 
 
@@ -61,8 +60,6 @@ class BaseRun(Planner, Generic[RequestT, StepsT, ReportT_co]):
         self.resets = Resets(self.audit)
         self._compare_plan = compare_plan
         self._is_plan_outdated = False
-        self._new_reset: ResetExamined | None = None
-        """In a history of release 0.7.0, the reset that has outdated the plan."""
 
     @property
     def request(self) -> RequestT:
@@ -85,12 +82,10 @@ class BaseRun(Planner, Generic[RequestT, StepsT, ReportT_co]):
         self, activity: Activity[InputT, PreflightResult], request: InputT, summary: str
     ) -> Plan:
         """Run the step that plans."""
-        await self.notice_reset()
+        self.steps.interruptions.raise_if_reset()
         self._is_plan_outdated = False
-        self._new_reset = None
         result = await self.steps.run_read_only(activity, request, summary)
-        self.resets.note_planned_in(result.run_id)
-        await self.notice_reset()
+        self.steps.interruptions.raise_if_reset()
         self.steps.interruptions.raise_if_stopped()
         return result.plan
 
@@ -100,23 +95,15 @@ class BaseRun(Planner, Generic[RequestT, StepsT, ReportT_co]):
 
     async def confirm_plan(self) -> None:
         """Plan again and compare, if the plan is outdated. Every step calls this, as an approval is for one plan."""
-        await self.notice_reset()
-        while self._is_plan_outdated and versions.plan_is_confirmed():
+        self.steps.interruptions.raise_if_reset()
+        while self._is_plan_outdated:
             self._is_plan_outdated = False
             self.steps.interruptions.raise_if_stopped()
-            reset, self._new_reset = self._new_reset, None
-            await self._compare_plan(reset)
+            await self._compare_plan()
 
     def is_reset(self) -> bool:
         """Whether there is a reset after which the run has to start again."""
         return self.resets.has_happened()
-
-    async def notice_reset(self) -> None:
-        """Raise `WasReset` after a reset. In a history of release 0.7.0, a reset only outdates the plan."""
-        self.steps.interruptions.raise_if_reset()
-        if reset := await self.examine_reset():
-            self.outdate_plan()
-            self._new_reset = reset
 
     async def examine_reset(self) -> ResetExamined | None:
         """Examine a new reset, if there is one. A run that somebody has stopped stays stopped."""
@@ -273,9 +260,6 @@ class RunWorkflow(TakesAnswers):
     def _handle_cancellation(self) -> None:
         self._base.audit.note(EventKind.STOP_REQUESTED, by="a cancel of the workflow")
         self._base.steps.interruptions.request_stop()
-        self._publish_stop()
-
-    def _publish_stop(self) -> None:
         self._base.publish()
 
 

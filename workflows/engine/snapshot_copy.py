@@ -13,7 +13,6 @@ from typing import Any
 from temporalio import workflow
 from temporalio.exceptions import ApplicationError
 
-from workflows.engine import versions
 from workflows.engine.errors import StepFailed, Stopped
 from workflows.engine.report import RunReport
 from workflows.engine.steps import StepRunner
@@ -78,7 +77,7 @@ class SnapshotCopy:
         started beforehand, because a small snapshot arrives within those seconds.
         """
         source, copying = self._source, self._copying
-        if source is None or copying is None or copying.done() or not versions.copy_yields_to_the_learner():
+        if source is None or copying is None or copying.done():
             yield
             return
         copying.cancel()

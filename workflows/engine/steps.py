@@ -15,7 +15,6 @@ from temporalio import workflow
 from temporalio.exceptions import ActivityError, ApplicationError, CancelledError
 from temporalio.workflow import ActivityCancellationType
 
-from workflows.engine import versions
 from workflows.engine.activities import Activity, InputT, ResultT, Timeouts, config_of, timeouts_of
 from workflows.engine.errors import StepFailed, Stopped, failure_of
 from workflows.engine.interruptions import Interruptions
@@ -177,7 +176,7 @@ class StepRunner:
         self._publish(step_ended=False)
 
     def end(self) -> None:
-        """Set the last phase. Unlike `enter`, this issues no command."""
+        """Set the last phase. Unlike `enter`, this keeps how far the run has come."""
         self.phase = Phase.DONE
 
     def halt(self, why: str) -> None:
@@ -390,7 +389,5 @@ class StepRunner:
         (temporalio/sdk-core, worker/workflow/history_update.rs).
         """
         upserts_phase = step_ended or self.phase is not self._published_phase
-        if not upserts_phase:
-            versions.mark_unchanged_phase_not_upserted()
         self._published_phase = self.phase
         self._changed(upserts_phase)

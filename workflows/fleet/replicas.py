@@ -19,7 +19,6 @@ from temporalio.exceptions import (
     WorkflowAlreadyStartedError,
 )
 
-from workflows.engine import versions
 from workflows.engine.activities import start
 from workflows.engine.errors import failure_of
 
@@ -106,8 +105,7 @@ class FailedReplicas:
         rows = [self._row(each, running) for each in etcds[:MOST_REPLICAS]]
         # Count the leading rows that together fit into the payload.
         fitting = sum(size <= ROOM_FOR_REPLICAS for size in accumulate(map(self._room_for, rows)))
-        if fitting < len(rows) and versions.state_fits_a_payload():
-            rows = rows[:fitting]
+        rows = rows[:fitting]
         self.state.replicas = rows
         self.state.without_quorum = sum(
             each.replacement is Replacement.RESTORE for each in etcds[: len(rows)]
@@ -197,7 +195,7 @@ class FailedReplicas:
         if not has_room(demand, self.state.volume_demands):
             return NO_VOLUME_LEFT
         demands = with_demand(self.state.volume_demands, demand)
-        if size_of(demands) > self._room_for_demands and versions.state_fits_a_payload():
+        if size_of(demands) > self._room_for_demands:
             return NO_ROOM_LEFT
         self.state.volume_demands = demands
         return None

@@ -9,7 +9,6 @@ voter for its hand-over, that voter stays in its learner Pod, and the next recov
 
 from temporalio import workflow
 
-from workflows.engine import versions
 from workflows.recovery.compensations import (
     delete_recovery_pods,
     delete_recovery_record,
@@ -44,8 +43,6 @@ async def carry_out(run: Run) -> Success:
     await run.step(Workloads.delete_recovery_pods)
     await run.step(Departed.release_departed_pods)                # also restores the headless Service
     await run.step(Record.delete_recovery_record)
-    if run.steps.journal.etcd is None:                            # steps up to 0.5.0 report no health here
-        run.note_verified()
     writes = SET_ASIDE if run.target.sets_other_history_aside else "no write of the voters was lost"
     return Success(f"every member is a voter again, with {', '.join(departed)}; nothing was restored, and {writes}")
 
@@ -59,14 +56,9 @@ async def add(run: Run) -> None:
         await run.step(Learners.add_learner, pod=pod)             # also moves the old data aside
         await run.step(Learners.start_learner, pod=pod)
         await run.step(Learners.promote_learner, pod=pod, patience_seconds=patience)
-    await _hand_over(run, addition.departed)                      # last, as it stops each voter briefly
+    for pod in addition.departed:                                 # last, as it stops each voter briefly
+        await run.step(Learners.hand_over_added_member, pod=pod)
 # fmt: on
-
-
-async def _hand_over(run: Run, pods: list[str]) -> None:
-    if versions.members_are_handed_over():
-        for pod in pods:
-            await run.step(Learners.hand_over_added_member, pod=pod)
 
 
 COMPENSATIONS = (remove_learner, delete_recovery_pods, release_departed_pods, delete_recovery_record)

@@ -16,27 +16,17 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models import changed
     from replace_etcd.models.ending import CHANGED_SINCE_APPROVAL
     from replace_etcd.models.failure import Failure
-    from replace_etcd.models.phase import IRREVERSIBLE
-    from replace_etcd.models.reset import ResetExamined
     from replace_etcd.models.result import Outcome
     from replace_etcd.runs.situations import failure_of_checks
 
 
-async def confirm_plan(run: Run, reset: ResetExamined | None) -> None:
+async def confirm_plan(run: Run) -> None:
     """End the run if the cause that it was to cure is gone, or if the plan would now do something else.
 
-    Past the switch, the best outcome is to finish, so no plan is compared. Only a history of release 0.7.0 comes here
-    after a `reset` of the workflow.
+    Past the switch, the best outcome is to finish, so no plan is compared.
     """
-    if not run.questions.approved or run.is_switched:
+    if not run.questions.approved or run.is_switched or not run.steps.can_roll_back:
         return
-    if not run.steps.can_roll_back:
-        # `furthest` is None if the run's record is gone.
-        if reset and reset.furthest is None:
-            run.report.fail(Outcome.REFUSED, "the recovery had ended before the reset", run.unchanged)
-        return
-    if reset and reset.furthest in IRREVERSIBLE and not run.plan.resume:
-        return  # the record shows the switch, so its fence would reject the confirmation step
     has_begun = has_made_changes(run)
     confirmed = await run.step(
         Confirmation.confirm_recovery_plan,

@@ -10,7 +10,6 @@ from typing import NoReturn
 
 from temporalio import workflow
 
-from workflows.engine import versions
 from workflows.engine.errors import StepFailed, Stopped
 from workflows.engine.holds import Holds
 from workflows.engine.questions import RESOLVE
@@ -62,7 +61,7 @@ async def with_holds(run: Run, steps: Callable[[Run], Awaitable[Success]]) -> Su
     is_continued = run.plan.resume is not None
     while True:
         try:
-            if is_continued and versions.recovery_observes_members():
+            if is_continued:
                 await _observe_members(run)
             return await steps(run)
         except StepFailed as error:

@@ -16,7 +16,6 @@ from collections.abc import Sequence
 
 from temporalio import workflow
 
-from workflows.engine import versions
 from workflows.engine.errors import StepFailed
 from workflows.recovery import add_members
 from workflows.recovery.compensations import (
@@ -58,7 +57,7 @@ async def examine(run: Run) -> None:
     """Complete the repair if only root may ask the members. Search the volumes if no member has found data."""
     if repair_in(run.target).needs_root:
         await run.step(Planning.examine_repair, pods=run.target.member_pods, request=run.request)
-    if repair_in(run.target).needs_search and versions.volumes_are_searched():
+    if repair_in(run.target).needs_search:
         await run.step(Source.search_for_earlier_data)
         await run.step(Workloads.delete_recovery_pods)
 
@@ -124,9 +123,7 @@ COMPENSATIONS = (
 def _needs_higher_quota(space: Space, results: Sequence[Defragmented]) -> bool:
     """Whether the alarm would soon return: a member is full although defragmented, or is not safe to defragment."""
     full = [member for member in results if member.size >= FULL * space.quota]
-    if any(not member.why_not for member in full):
-        return True
-    return any(member.is_dangerous for member in full) and versions.quota_replaces_defragmentation()
+    return any(not member.why_not or member.is_dangerous for member in full)
 
 
 async def _raise_quota(run: Run, space: Space) -> None:

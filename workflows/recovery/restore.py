@@ -16,7 +16,6 @@ its check.
 
 from temporalio import workflow
 
-from workflows.engine import versions
 from workflows.engine.errors import StepFailed
 from workflows.recovery import repair
 from workflows.recovery.compensations import (
@@ -245,8 +244,6 @@ async def _repeat_checks(run: Run) -> bool:
 
     While no volume is switched, a refusal rolls back.
     """
-    if not versions.recovery_repeats_its_checks():
-        return True
     run.steps.enter(Phase.SWITCHING)
     found = await run.step(Data.find_switched_volumes, pods=run.steps.mounted_pods)
     run.fingerprints = {}

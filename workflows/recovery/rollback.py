@@ -8,7 +8,7 @@ from collections.abc import Sequence
 
 from temporalio import workflow
 
-from workflows.engine import saga, versions
+from workflows.engine import saga
 from workflows.engine.errors import GIVES_UP, StepFailed, Stopped
 from workflows.engine.report import BEFORE_ANY_CHANGE
 from workflows.engine.snapshot_copy import SnapshotCopy
@@ -59,14 +59,14 @@ async def roll_back_and_end(run: Run, error: Ended | Stopped | StepFailed) -> Re
     Only a dry run returns. `report.fail` and `end_as_cancelled` raise, so the first case that applies ends the run;
     the last `return` is there for the linter. A run that has lost its record to another run does not roll back.
     """
-    await run.notice_reset()
+    run.steps.interruptions.raise_if_reset()
     lasting = _what_stays(run)
     has_begun = has_made_changes(run)
     if isinstance(error, StepFailed) and error.lost_lock:
         run.report.fail(Outcome.LEFT_INCOMPLETE if has_begun else Outcome.REFUSED, error.failure, GIVES_UP)
     try:
         if run.steps.to_undo:
-            await roll_back(run.steps, after=_forgotten_phase(run))
+            await roll_back(run.steps)
     except StepFailed as lost:
         run.report.fail(Outcome.LEFT_INCOMPLETE, error.failure, lost.failure, GIVES_UP)
     if isinstance(error, Ended):
@@ -108,19 +108,11 @@ async def take_up(run: Run, unfinished: ResetExamined) -> None:
 
 
 def has_made_changes(run: Run) -> bool:
-    """Whether the run has changed more than its own record and Pods, also before a reset."""
+    """Whether the run has changed more than its own record and Pods."""
     # Deleting kept data does not change etcd, so its failure is "refused"; `_what_stays` says what may be gone.
     is_deletion = run.request.action is Action.DELETE_OLD_DATA
     has_more_to_undo = run.steps.to_undo - {compensation.__name__ for compensation in OF_OWN_OBJECTS}
-    return bool(has_more_to_undo or (_what_stays(run) and not is_deletion) or _forgotten_phase(run))
-
-
-def _forgotten_phase(run: Run) -> Phase | None:
-    """In a history of release 0.7.0, return how far the changes before a reset had come."""
-    furthest = run.resets.latest.furthest if run.resets.latest and run.steps.to_undo else None
-    if furthest is None or furthest in BEFORE_ANY_CHANGE or versions.reset_restarts_the_run():
-        return None
-    return furthest
+    return bool(has_more_to_undo or (_what_stays(run) and not is_deletion))
 
 
 def _what_stays(run: Run) -> str:

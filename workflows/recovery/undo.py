@@ -6,7 +6,6 @@ switches each volume to that data, and starts both again. After a hold, `_switch
 
 from temporalio import workflow
 
-from workflows.engine import versions
 from workflows.recovery.holds import with_holds
 from workflows.recovery.run import Ended, Run, Success
 
@@ -36,8 +35,6 @@ async def carry_out(run: Run) -> Success:
 
 async def _confirm_old_data(run: Run) -> None:
     """Refuse unless every volume still has the approved old data. The approval may be hours old."""
-    if not versions.undo_confirms_old_data():
-        return
     approved = run.target.token
     run.steps.enter(Phase.EXAMINING)
     await examine(run)
@@ -53,8 +50,8 @@ async def _switch_and_start(run: Run) -> Success:
         is_repeated = run.steps.furthest is Phase.SWITCHING
         run.pass_point_of_no_return()
         run.steps.enter(Phase.SWITCHING)
-        if is_repeated:
-            await _stop_clients_again(run)
+        if is_repeated:  # somebody may have started the clients during a hold or an interruption
+            await run.step(Workloads.stop_clients)
         await run.step(Workloads.stop_members)
         await run.step(Data.switch_data, pods=run.steps.mounted_pods, fingerprints=run.fingerprints)
     run.steps.enter(Phase.STARTING)
@@ -67,9 +64,3 @@ async def _switch_and_start(run: Run) -> Success:
     return Success(
         f"the members have their old data again{lost and f', except {lost}, whose volume is lost'}"
     )
-
-
-async def _stop_clients_again(run: Run) -> None:
-    """Stop the clients again, because somebody may have started them during a hold or an interruption."""
-    if versions.recovery_repeats_its_checks():
-        await run.step(Workloads.stop_clients)

@@ -3,14 +3,9 @@
 A run plans again after each wait, and the cluster may have changed by then. A plan's *effects* are its purpose, its
 actions, its harms, and the identities of the objects. An approval covers a later plan with the same actions on the same
 objects, and with no further harm or eviction. Once the run has begun, the plan may lack the actions that are done.
-
-The functions `had_…` compare the fields of two targets instead. Histories up to release 0.7.0 need them, and so does
-`planning.confirm_plan`.
 """
 
 from temporalio import workflow
-
-from workflows.engine import versions
 
 with workflow.unsafe.imports_passed_through():
     from replace_etcd.models import changed
@@ -37,11 +32,6 @@ def why_not_covered(
     return not_approved(found, now.user_cluster) if found else None
 
 
-def is_deleted(target: ReplacementTarget) -> bool:
-    """Whether the target's node was deleted from Kubernetes, as a cloud provider does with a machine that is gone."""
-    return target.node_is_deleted and versions.approval_survives_a_deleted_node()
-
-
 def _placed_like(now: ReplacementTarget, approved: ReplacementTarget) -> ReplacementTarget:
     """Return the approved target with the fields that change when its pod starts on another node."""
     return changed(
@@ -56,32 +46,12 @@ def _placed_like(now: ReplacementTarget, approved: ReplacementTarget) -> Replace
     )
 
 
-def had_same_fields(approved: ReplacementTarget, now: ReplacementTarget) -> bool:
-    """Whether a later plan has the approved target, or differs only because the node was deleted.
+def is_same_target(approved: ReplacementTarget, now: ReplacementTarget) -> bool:
+    """Whether the targets match, apart from what becomes of a failed node and its pod.
 
-    `as_approved_in` ignores a new decision to keep the old data, and `allows` also ignores a deleted node.
+    That node may be deleted or Ready again, and the pod may have started on another node. The decision to keep the old
+    data may be new, too.
     """
-    return approved == now.as_approved_in(approved) or (approved.allows(now) and is_deleted(now))
-
-
-def had_expected_fields(
-    approved: ReplacementTarget | None, now: ReplacementTarget, *, pod_was_moved: bool
-) -> bool:
-    """Whether the targets match, apart from a deleted node, a node that is Ready again, or a pod that was moved."""
-    if approved is None:
-        return False
-    if had_same_fields(approved, now):
+    if approved.allows(now):
         return True
-    now = now.as_approved_in(approved)
-    if _only_node_has_recovered(approved, now):
-        return True
-    return pod_was_moved and _placed_like(now, approved) == now and versions.approval_survives_a_moved_pod()
-
-
-def _only_node_has_recovered(approved: ReplacementTarget, now: ReplacementTarget) -> bool:
-    if approved.node_ready or not now.node_ready:
-        return False
-    if changed(approved, node_ready=True, node_lease=now.node_lease) != now:
-        return False
-    versions.mark_approval_survives_a_recovered_node()
-    return True
+    return not approved.node_ready and _placed_like(now, approved) == now.as_approved_in(approved)

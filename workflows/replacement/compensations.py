@@ -9,7 +9,6 @@ from typing import Protocol
 
 from temporalio import workflow
 
-from workflows.engine import versions
 from workflows.engine.errors import StepFailed
 from workflows.engine.saga import Compensation, roll_back
 from workflows.replacement.steps import Steps, saga
@@ -55,7 +54,7 @@ async def uncordon_node(steps: Steps) -> None:
 @saga.compensation(undoes=[NewVolume.try_new_volume])
 async def discard_new_volume(steps: Steps) -> None:
     """Release the volume that `--new-volume` has bound and mounted on trial, through the `trial_claim`."""
-    if steps.target.trial_claim and versions.new_volume_is_tried():
+    if steps.target.trial_claim:
         await steps.run_compensation(NewVolume.discard_new_volume)
 
 

@@ -2,7 +2,7 @@
 
 The failed pod is deleted, and our finalizer keeps it stopped. Meanwhile the learner Pod wipes the volume and runs the
 new member there. Once the member is a voter, it is handed over to the StatefulSet's pod. A separate utility Pod exists
-only with `--new-volume`, or in a run of an earlier release.
+only with `--new-volume`.
 
 A step that fails raises. `ReplaceEtcdReplica` then rolls back, or past the removal calls `leave_safe_state` and holds.
 """
@@ -50,7 +50,7 @@ async def replace_member(run: Run) -> None:
         run.enter(Phase.DRAINING)
         # A finalizer keeps the pod's name, so that the StatefulSet creates no successor.
         await run.step(InPlace.hold_failed_pod, silent_since=run.silent_since)
-        await _start_pod(run)                                     # the new member's Pod; its etcd waits
+        await run.step(LearnerPod.create_learner_pod)             # the new member's Pod; its etcd waits
         if run.todo.remove:
             await remove_member(run)                              # snapshot; the point of no return
         run.enter(Phase.CLEANING)
@@ -59,7 +59,8 @@ async def replace_member(run: Run) -> None:
         await run.step(Data.clean_data_directory, **run.mounted_volume)
 
     if run.todo.add:
-        await _delete_separate_utility_pod(run)
+        if run.target.stray_utility_uid and not run.todo.wipe:    # an earlier run's Pod occupies the volume
+            await run.step(Utility.delete_utility_pod)
         run.enter(Phase.ADDING)
         if not run.target.joining.workflow_adds_member:           # the image adds the member, in its own pod
             await run.step(InPlace.hand_over_member)
@@ -82,24 +83,9 @@ async def replace_member(run: Run) -> None:
 # fmt: on
 
 
-async def _start_pod(run: Run) -> None:
-    """Start the learner Pod. A run that release 0.4.0 began starts a utility Pod instead."""
-    if run.steps.target.has_one_pod:
-        await run.step(LearnerPod.create_learner_pod)
-    else:
-        await run.step(Utility.create_utility_pod)
-
-
-async def _delete_separate_utility_pod(run: Run) -> None:
-    """Delete a separate utility Pod, which would occupy the volume: this run's own, or an earlier run's."""
-    target = run.steps.target
-    if not target.has_one_pod or (target.stray_utility_uid and not run.todo.wipe):
-        await run.step(Utility.delete_utility_pod)
-
-
 @saga.compensation(undoes=[LearnerPod.create_learner_pod])
 async def delete_learner_pod(steps: Steps) -> None:
-    """Delete the new member's Pod. A run that release 0.4.0 began has no such Pod before the removal."""
+    """Delete the new member's Pod. A member that still has to leave its volume has no such Pod."""
     if steps.target.has_one_pod:
         await steps.run_compensation(LearnerPod.delete_learner_pod)
 

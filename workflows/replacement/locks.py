@@ -9,7 +9,6 @@ With `--new-volume`, the target has a `volume_to_leave`, and a `trial_claim` thr
 
 from temporalio import workflow
 
-from workflows.engine import versions
 from workflows.engine.errors import StepFailed
 from workflows.replacement.planning import plan_again
 from workflows.replacement.run import Run, todo_after
@@ -41,7 +40,7 @@ async def lock_node_and_back_up(run: Run) -> None:
     """Lock the node if the replacement disturbs its other pods, and back up the PodDisruptionBudget."""
     while run.todo.wipe and _needs_node_lock(run):
         await _lock_node(run)
-        if run.target.node_ready or not versions.node_is_checked_after_the_lock():
+        if run.target.node_ready:
             break
         await _wait_for_usable_node(run)
     run.enter(Phase.PROTECTING)
@@ -54,7 +53,6 @@ async def _inherit_earlier_changes(run: Run, resume: Resume | None) -> None:
     if not run.todo.remove:
         removal.note_sent(is_applied=True)
     elif removal.is_unconfirmed:
-        versions.mark_earlier_changes_inherited()
         await run.steps.confirm_removal()  # asks the other members, and updates `removal`
         if removal.may_be_applied:
             why = "the removal that was sent earlier may still be applied"
@@ -64,15 +62,13 @@ async def _inherit_earlier_changes(run: Run, resume: Resume | None) -> None:
     if not run.todo.add:
         run.report.new_member_id = resume.new_member_id
     if resume.previous_run_ids or not removal.can_roll_back:
-        versions.mark_earlier_changes_inherited()
         run.compensations.expect_everything(resume.backup)  # a rollback then runs every compensation
 
 
 async def _clean_up_after_earlier_run(run: Run, resume: Resume | None) -> None:
     if resume and resume.alarm_stands:  # a removed member's alarm blocks every write, so it comes first
-        versions.mark_left_alarm_disarmed()
         await run.step(Members.disarm_alarm_of_removed_member)
-    if run.steps.target.trial_claim and not run.target.volume_to_leave and versions.new_volume_is_tried():
+    if run.steps.target.trial_claim and not run.target.volume_to_leave:
         await run.step(NewVolume.discard_new_volume)  # of an interrupted move
 
 
@@ -91,7 +87,7 @@ def _needs_node_lock(run: Run) -> bool:
 
     A replica that has moved to a new volume does neither on its new node.
     """
-    if run.has_left_a_volume and run.target.is_removed and versions.new_node_is_shared():
+    if run.has_left_a_volume and run.target.is_removed:
         return False
     disturbs_node = run.request.pod_disruption_budget is PdbMode.DELETE or run.drains_node
     return disturbs_node and not run.target.volume_to_leave

@@ -7,7 +7,6 @@ person deletes data that is left.
 
 from temporalio import workflow
 
-from workflows.engine import versions
 from workflows.replacement.run import Run
 
 with workflow.unsafe.imports_passed_through():
@@ -21,7 +20,7 @@ async def compare_and_delete_old_data(run: Run) -> None:
     target = run.steps.target
     is_set_aside = target.keeps_old_data
     run.report.compared = None
-    if not is_hashed_quickly(target.database_bytes) and versions.members_are_compared_in_full():
+    if not is_hashed_quickly(target.database_bytes):
         compared = run.report.compared = await run.step(Verification.compare_members)
         if not compared.is_equal:
             return

@@ -4,15 +4,13 @@ The parent asks people once for all replicas, and sends one notification when al
 
 The replacement makes its own plan, so the parent passes two hashes of the approved plan. `digest` is of the whole
 target. `digest_without_node` is of the plan's effects (`approval.py`), which stay the same if the pod is created again
-or the node is deleted. A parent up to release 0.7.0 has hashed the target without its node's fields there instead.
+or the node is deleted.
 """
 
 from temporalio import workflow
 from temporalio.exceptions import FailureError
 
-from workflows.engine import versions
 from workflows.engine.audit import AuditTrail
-from workflows.replacement.approval import is_deleted
 
 with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.audit import EventKind
@@ -38,23 +36,21 @@ class Parent:
 
     def has_approved(self, target: ReplacementTarget) -> bool:
         """Whether a replacement of this target has the effects of the approved plan."""
-        is_same = digest(target) == self._approved.digest or self._has_approved_effects(target)
-        return is_same or self._node_was_deleted(target)
+        return digest(target) == self._approved.digest or self._has_approved_effects(target)
 
     def _has_approved_effects(self, target: ReplacementTarget) -> bool:
         return digest_of_effects(target) == self._approved.digest_without_node
 
     def _node_was_deleted(self, target: ReplacementTarget) -> bool:
         """Whether the node is deleted, and the plan is otherwise the approved plan."""
-        is_of_earlier_release = digest(target.without_node) == self._approved.digest_without_node
-        return (is_of_earlier_release or self._has_approved_effects(target)) and is_deleted(target)
+        return target.node_is_deleted and self._has_approved_effects(target)
 
     async def forget_unverified_node_down(self, audit: AuditTrail) -> None:
         """Drop the parent's confirmation that the node is off, unless the audit database verifies its sender.
 
         Any client can put a confirmation into a run's input. Without a confirmation, this run asks people itself.
         """
-        if self._node_down and versions.every_answer_is_verified():
+        if self._node_down:
             sent_as = self._approved.node_down_sent_as
             if await audit.why_not_verified(EventKind.NODE_CONFIRMED_DOWN, self._node_down, sent_as):
                 self._node_down = None

@@ -8,10 +8,8 @@ from datetime import timedelta
 
 from temporalio import workflow
 
-from workflows.engine import versions
 from workflows.engine.errors import StepFailed
-from workflows.replacement import old_histories
-from workflows.replacement.approval import had_expected_fields, had_same_fields, why_not_covered
+from workflows.replacement.approval import is_same_target, why_not_covered
 from workflows.replacement.parent import Parent
 from workflows.replacement.run import Run
 
@@ -21,9 +19,8 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.audit import EventKind
     from replace_etcd.models.ending import CHANGED_SINCE_APPROVAL, Refusal
     from replace_etcd.models.failure import Failure
-    from replace_etcd.models.phase import IRREVERSIBLE, Phase
+    from replace_etcd.models.phase import Phase
     from replace_etcd.models.plan import Plan, Resume
-    from replace_etcd.models.reset import ResetExamined
     from replace_etcd.models.result import Outcome
     from replace_etcd.models.target import ReplacementTarget
     from replace_etcd.runs.approval import not_approved
@@ -55,21 +52,15 @@ async def wait_for_approval(run: Run) -> None:
             run.report.fail(Outcome.DECLINED, *declined)
         run.enter(Phase.PREFLIGHT)
         await make_plan(run)
-    if why := _change_since_question(run, run.shown_plan):
+    shown = run.shown_plan
+    if why := why_not_covered(shown.target or run.target, shown.drained, run.plan, run.target):
         run.report.fail(Outcome.REFUSED, why, nothing_changed())
 
 
 async def take_approval_of_parent(run: Run, parent: Parent) -> None:
     """Use the approval that `ReplaceFailedReplicas` got for many plans, unless this run's plan differs by now."""
-
-    def is_approved() -> bool:  # keeping data needs no approval
-        return any(map(parent.has_approved, (run.target, changed(run.target, keeps_old_data=False))))
-
-    # A release up to 0.4.0 may have made the approved plan, without a choice of the procedure.
-    if not is_approved() and run.target.procedure.has_to_be_chosen:
-        run.may_choose = False
-        await make_plan(run)
-    if not is_approved():
+    # Keeping the old data needs no approval.
+    if not any(map(parent.has_approved, (run.target, changed(run.target, keeps_old_data=False)))):
         why_not = not_approved(
             [f"the plan for {run.target.replica} is not the approved plan"], run.target.user_cluster
         )
@@ -97,20 +88,21 @@ async def plan_again(run: Run, *, locked_node: str | None = None, pod_was_moved:
         raise StepFailed("preflight", "PreflightRefused", Refusal.by(plan.refusals))
     is_second_removal = bool(approved and approved.follows_earlier_removal and target.follows_earlier_removal)
     approval_applies = run.questions.approved and (run.steps.can_roll_back or is_second_removal)
-    if approval_applies and (why := _change_since_start(run, approved, target, pod_was_moved=pod_was_moved)):
-        raise StepFailed("preflight", "Moved", why)
+    if approval_applies:
+        evictions = run.approved_evictions or []
+        if why := why_not_covered(run.target, evictions, plan, target, pod_was_moved=pod_was_moved):
+            raise StepFailed("preflight", "Moved", why)
     if locked_node is not None and target.node != locked_node:
         raise StepFailed("preflight", "Moved", f"{target.replica} has left {locked_node} meanwhile")
     _adopt(run, plan, target)
 
 
-async def confirm_plan(run: Run, reset: ResetExamined | None) -> None:
+async def confirm_plan(run: Run) -> None:
     """Run the preflight again and raise if the target has changed. Otherwise keep the old plan.
 
-    This runs after a node is confirmed to be off, and after a reset in a history of release 0.7.0. After any other
-    wait, the run has already planned again.
+    This runs after a node is confirmed to be off. After any other wait, the run has already planned again.
     """
-    if not run.steps.can_roll_back or (reset and reset.furthest in IRREVERSIBLE):
+    if not run.steps.can_roll_back:
         return
     followed = run.plan
     plan = await _preflight(run)
@@ -118,7 +110,7 @@ async def confirm_plan(run: Run, reset: ResetExamined | None) -> None:
         raise StepFailed("preflight", "PreflightRefused", Refusal.by(plan.refusals))
     run.report.plan = followed
     if run.questions.approved:
-        is_same = had_expected_fields(run.target, plan.target, pod_was_moved=not run.target.node_ready)
+        is_same = is_same_target(run.target, plan.target)
     else:
         is_same = plan.target.replicas == run.target.replicas
     if not is_same:
@@ -133,33 +125,13 @@ def nothing_changed() -> str:
     return "this run changed nothing; changes of the earlier run are in its record, if it has one"
 
 
-def _change_since_question(run: Run, shown: Plan) -> Failure | None:
-    """Say what the latest plan does beyond the plan about which people were asked."""
-    approved = shown.target or run.target
-    if not versions.approval_covers_effects():
-        return None if had_same_fields(approved, run.target) else CHANGED
-    return why_not_covered(approved, shown.drained, run.plan, run.target)
-
-
-def _change_since_start(
-    run: Run, before: ReplacementTarget | None, now: ReplacementTarget, *, pod_was_moved: bool
-) -> Failure | None:
-    """Say what the latest plan does beyond the plan that the run has followed so far."""
-    if not versions.approval_covers_effects():
-        return None if had_expected_fields(before, now, pod_was_moved=pod_was_moved) else CHANGED
-    evictions = run.approved_evictions or []
-    return why_not_covered(run.target, evictions, run.plan, now, pod_was_moved=pod_was_moved)
-
-
 async def _preflight(run: Run) -> Plan:
     """Run the preflight, and make its plan the run's latest plan."""
     # The preflight lists the volume's files with a trial Pod, but only for a plan that a person still has to approve.
     awaits_approval = run.request.require_approval and not run.questions.approved
-    procedure = run.request.wanted_procedure if run.may_choose and versions.procedure_is_chosen() else None
-    request = changed(run.request, require_approval=awaits_approval, procedure=procedure)
+    request = changed(run.request, require_approval=awaits_approval, procedure=run.request.wanted_procedure)
     summary = f"preflight for {request.failed_replica or 'the failed replica'} of {request.user_cluster}"
     plan = await run.make_plan(PreflightActivities.preflight, request, summary)
-    plan = old_histories.without_newer_features(plan)
     run.report.plan = plan
     run.silent_since = (
         workflow.now() - timedelta(seconds=plan.silent_seconds) if plan.silent_seconds else None

@@ -10,9 +10,7 @@ that gets `silent_since` fails the run if the member answers again.
 
 from temporalio import workflow
 
-from workflows.engine import versions
 from workflows.engine.errors import StepFailed
-from workflows.replacement import old_histories
 from workflows.replacement.planning import plan_again
 from workflows.replacement.run import Run
 
@@ -67,11 +65,9 @@ async def _evict_failed_pod(run: Run) -> None:
     if not deletes or run.follows_a_removal:
         await run.step(Node.evict_failed_pod, silent_since=run.silent_since)
         await run.step(Budget.protect_survivors, backup=run.backup)
-    elif versions.budget_is_never_deleted():
+    else:
         await run.step(Budget.protect_survivors, backup=run.backup)
         await run.step(Node.evict_failed_pod, silent_since=run.silent_since, is_budget_strict=True)
-    else:
-        await old_histories.delete_budget_and_evict(run)
 
 
 async def remove_member(run: Run) -> None:
@@ -155,7 +151,7 @@ async def remove_member_then_pod(run: Run) -> None:
 
 async def try_new_volume(run: Run) -> None:
     """`--new-volume`: bind and mount the member's next volume, before anything of etcd is changed."""
-    if run.steps.target.trial_claim and versions.new_volume_is_tried():
+    if run.steps.target.trial_claim:
         await run.step(NewVolume.try_new_volume)
 
 

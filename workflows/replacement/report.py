@@ -9,7 +9,6 @@ from typing import Any
 
 from temporalio import workflow
 
-from workflows.engine import versions
 from workflows.engine.audit import AuditTrail
 from workflows.engine.questions import Questions
 from workflows.engine.report import RunReport
@@ -82,5 +81,4 @@ def announce_plan(audit: AuditTrail, request: ReplacementRequest, result: Replac
     memo = workflow.memo_value(announcements.MEMO, None, type_hint=announcements.Announcement)
     if memo is None or not announcements.is_news(result.outcome, result.plan, memo.earlier_findings):
         return
-    if versions.plan_of_an_alert_is_announced():
-        audit.announce(result, announcements.next_commands(request, result))
+    audit.announce(result, announcements.next_commands(request, result))

@@ -14,12 +14,10 @@ from typing import NoReturn
 
 from temporalio import workflow
 
-from workflows.engine import versions
 from workflows.engine.errors import GIVES_UP, StepFailed, Stopped
 from workflows.engine.holds import Holds
 from workflows.engine.questions import RESOLVE, Questions
 from workflows.engine.snapshot_copy import SnapshotCopy
-from workflows.replacement.approval import is_deleted
 from workflows.replacement.compensations import Compensations
 from workflows.replacement.parent import Parent
 from workflows.replacement.report import Report
@@ -99,11 +97,6 @@ class Rollback(Holds):
             await self._report.end_as_cancelled(self._steps.journal.restoration)
         self._report.fail(Outcome.ROLLED_BACK, error.failure, self._steps.journal.restoration)
 
-    async def hold(self, error: Stopped | StepFailed, limits: Limits) -> None:
-        """After the removal, restore what is safe and ask people; returns only if somebody answers `retry`."""
-        versions.mark_earlier_changes_inherited()
-        await super().hold(error, limits)
-
     async def _leave_safe_state(self) -> list[Statement]:
         steps = self._steps
         removed = steps.member_removal.has_removed_a_member
@@ -148,8 +141,7 @@ class Rollback(Holds):
         if confirmation.out_of_service:  # the person has asked for the taint that detaches the volume
             await self._steps.run(DeadNode.taint_dead_node, by=confirmation.by, reason=confirmation.reason)
         await self.delete_pod_of_dead_node(target)
-        if versions.moved_pod_is_awaited():
-            await self._steps.run(DeadNode.wait_for_moved_pod)
+        await self._steps.run(DeadNode.wait_for_moved_pod)
         return True
 
     async def _hold_for_node(self, target: ReplacementTarget, limits: Limits) -> NodeDown | None:
@@ -162,14 +154,12 @@ class Rollback(Holds):
     async def _waiting_for_nodes(self, why: Situation) -> AsyncIterator[None]:
         steps = self._steps
         await steps.run(Hold.note_hold, **reason_fields(quoted_reason(why)))
-        if not steps.can_roll_back:
-            versions.mark_watchdog_during_node_hold()
         async with nullcontext() if steps.can_roll_back else steps.watchdog_of_survivors():
             yield
 
     async def _give_up_on_nodes(self, _why: Situation, resolution: Resolution | None) -> NoReturn:
         # Past the removal, the error below leads to a hold, which must not ask the same person again.
-        if resolution and not self._steps.can_roll_back and versions.abandon_is_asked_once():
+        if resolution and not self._steps.can_roll_back:
             self._abandoned = resolution
         answer = f"{resolution.by} has abandoned the run" if resolution else "nobody answered `retry`"
         why = f"{self._steps.target.node} is not Ready, and {answer}"
@@ -184,7 +174,7 @@ class Rollback(Holds):
         if known is None or known.node != target.node:
             return False
         unchanged = (known.node_uid, known.node_lease) == (target.node_uid, target.node_lease)
-        return unchanged or is_deleted(target)
+        return unchanged or target.node_is_deleted
 
     async def delete_pod_of_dead_node(self, target: ReplacementTarget) -> None:
         """Delete the pod by force, which needs the confirmation that the node is off."""

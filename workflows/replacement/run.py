@@ -10,7 +10,6 @@ from typing import TypedDict
 
 from temporalio import workflow
 
-from workflows.engine import versions
 from workflows.engine.run import BaseRun, ComparePlan
 from workflows.engine.snapshot_copy import SnapshotCopy
 from workflows.replacement.compensations import Compensations, ProcedureRollback
@@ -101,17 +100,13 @@ class Run(BaseRun[ReplacementRequest, Steps, Report]):
         """Since when the failed member has not answered, according to the latest preflight."""
         self.has_left_a_volume = False
         """Whether this run has moved the replica to a new volume."""
-        self.may_choose = True
-        """Whether the preflight may choose the procedure."""
         self.utility_pod = UtilityPodReady(uid="")
         """The Pod that takes the snapshot and wipes the volume. In place, that is the new member's Pod."""
 
     @property
     def follows_a_removal(self) -> bool:
         """Whether the failed member is removed already, or this run has removed another member before."""
-        if self.steps.member_removal.is_removed:
-            return True
-        return self.target.follows_earlier_removal and versions.second_removal_keeps_the_budget()
+        return self.steps.member_removal.is_removed or self.target.follows_earlier_removal
 
     @property
     def drains_node(self) -> bool:

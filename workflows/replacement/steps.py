@@ -13,7 +13,6 @@ from typing import Any
 from temporalio import workflow
 from temporalio.exceptions import ActivityError
 
-from workflows.engine import versions
 from workflows.engine.activities import Activity, InputT, ResultT, timeouts_of
 from workflows.engine.errors import StepFailed, Stopped
 from workflows.engine.saga import Saga
@@ -95,7 +94,7 @@ class Steps(StepRunner):
         If the step fails, the removal counts as sent until the survivors show that it was not.
         """
         await self.planner.confirm_plan()
-        if self.stop_requested and (self.can_roll_back or not versions.second_removal_ignores_a_stop()):
+        if self.stop_requested and self.can_roll_back:
             raise Stopped
         self.member_removal.note_sent()
         is_second = self.target.follows_earlier_removal
@@ -118,7 +117,7 @@ class Steps(StepRunner):
         settled = await self.run_compensation(Members.settle_removal, phase=Phase.REMOVING)
         if settled.may_be_sent and not settled.only_an_earlier_one:
             self.member_removal.note_sent(is_applied=settled.is_removed)
-        else:  # a worker of release 0.1.0 never reports `only_an_earlier_one`, so the target counts, too
+        else:  # the record may be gone, so the target counts, too
             is_second = settled.only_an_earlier_one or self.target.follows_earlier_removal
             self.member_removal.note_not_sent(follows_earlier_removal=is_second)
         return self.member_removal.state
@@ -149,5 +148,4 @@ class Steps(StepRunner):
     async def _publish_end_of(self, watchdog: workflow.ActivityHandle[Any]) -> None:
         """Follow the activity's end with a command, so that a replay does not merge its workflow task with the next."""
         await workflow.wait([watchdog])
-        versions.mark_command_after_background_task()
         self._publish(step_ended=True)

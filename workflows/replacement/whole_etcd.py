@@ -12,7 +12,6 @@ from typing import NoReturn
 from temporalio import workflow
 from temporalio.exceptions import ActivityError
 
-from workflows.engine import versions
 from workflows.engine.activities import start
 from workflows.engine.errors import failure_of
 from workflows.replacement.run import Run
@@ -30,7 +29,7 @@ with workflow.unsafe.imports_passed_through():
 def watchdog_of_etcd(run: Run) -> Iterator[None]:
     """Run the background activity during the block. If the etcd is deleted, a step or a wait raises `Halted`."""
     target = run.steps.target
-    if not (target.procedure.keeps_pod_stopped and versions.etcd_has_watchdog()):
+    if not target.procedure.keeps_pod_stopped:
         yield
         return
     summary = f"look after the survivors of {target.stateful_set}"

@@ -12,18 +12,16 @@ import pytest
 from temporalio.client import Client, WorkflowFailureError
 from temporalio.contrib.pydantic import pydantic_data_converter
 from temporalio.exceptions import ApplicationError
-from temporalio.worker import UnsandboxedWorkflowRunner
 
 from lab.control_plane.serving import LOOPBACK, reserve_port
 from lab.temporal_server import TemporalServer
 from replace_etcd.models.errors import ReplacementError
-from replace_etcd.models.steps import MembersSeen, StepResult
+from replace_etcd.models.steps import MembersSeen
 from replace_etcd.models.survey import Health, Replacement, SurveyedEtcd, SurveyedMember, SurveyResult
 from replace_etcd.monitoring import collector
 from replace_etcd.monitoring.gauges import Gauge, Reading, serve_metrics
 from replace_etcd.monitoring.replacements import (
     WAITING,
-    WITHOUT_BUDGET,
     WITHOUT_FAULT_TOLERANCE,
     ReplacementMetrics,
 )
@@ -31,7 +29,6 @@ from replace_etcd.temporal.service import register_search_attributes
 from tests.support.repository.monitoring import named_metrics
 from tests.support.scripted.script import VOTERS, Script
 from tests.support.scripted_worker import running_script
-from workflows.engine import versions
 
 pytestmark = pytest.mark.tier("ci")
 
@@ -91,13 +88,6 @@ async def process(server: TemporalServer, namespace: str, task_queue: str) -> As
         yield Process(address, client)
 
 
-@pytest.fixture
-def as_in_release_0_3(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Only the runs of that release delete the PodDisruptionBudget."""
-    monkeypatch.setattr(versions, "budget_is_never_deleted", lambda: False)
-
-
-@pytest.mark.usefixtures("as_in_release_0_3")
 async def test_all_workers_report_the_same_metrics_also_after_a_restart(
     server: TemporalServer, namespaces: Iterator[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -106,11 +96,9 @@ async def test_all_workers_report_the_same_metrics_also_after_a_restart(
     script.answers["survey_etcd"] = SurveyResult(etcds=[ONE_FAILED], seen=4)
     script.errors["cordon_node"] = ApplicationError("once")
     now = datetime.now(UTC)
-    script.answers["delete_pod_disruption_budget"] = StepResult(started_at=now)
-    script.answers["protect_survivors"] = StepResult(finished_at=now + timedelta(seconds=2))
     script.answers["wait_for_voter"] = MembersSeen(members=VOTERS, finished_at=now + timedelta(minutes=5))
     async with process(server, namespace, script.queue) as first:
-        async with running_script(first.client, script, workflow_runner=UnsandboxedWorkflowRunner()):
+        async with running_script(first.client, script):
             run = await first.client.start_workflow(
                 "ReplaceEtcdReplica",
                 {"user_cluster": "user-cluster-1", "require_approval": True},
@@ -127,7 +115,7 @@ async def test_all_workers_report_the_same_metrics_also_after_a_restart(
         async with process(server, namespace, script.queue) as restarted:
             again = await restarted.until('replace_etcd_replacements_ended{outcome="replaced"}')
     assert ended['replace_etcd_waiting_seconds{waiting_for="approval"}'] == 0
-    assert ended['replace_etcd_without_budget_seconds{replacements="ended"}'] == 2
+    assert ended['replace_etcd_without_budget_seconds{replacements="ended"}'] == 0
     assert 200 < ended['replace_etcd_without_fault_tolerance_seconds{replacements="ended"}'] <= 300
     of_replacements = re.compile("replace_etcd_(replacements|waiting|without)")
     assert [each for each in ended.items() if of_replacements.match(each[0])] == [
@@ -155,7 +143,6 @@ async def until_nonzero(client: Client, script: Script, gauge: Gauge, value: str
             await asyncio.sleep(0.1)
 
 
-@pytest.mark.usefixtures("as_in_release_0_3")
 async def test_durations_of_running_and_held_replacements_count_up_to_now(
     server: TemporalServer, namespaces: Iterator[str]
 ) -> None:
@@ -168,11 +155,10 @@ async def test_durations_of_running_and_held_replacements_count_up_to_now(
     def elapsed() -> float:
         return (datetime.now(UTC) - began).total_seconds()
 
-    script.answers["delete_pod_disruption_budget"] = StepResult(started_at=began - timedelta(hours=1))
     script.block("evict_failed_pod")
     script.fail("add_member")
     script.block("stand_guard")
-    async with running_script(client, script, workflow_runner=UnsandboxedWorkflowRunner()):
+    async with running_script(client, script):
         run = await client.start_workflow(
             "ReplaceEtcdReplica",
             {"user_cluster": "user-cluster-1"},
@@ -180,8 +166,7 @@ async def test_durations_of_running_and_held_replacements_count_up_to_now(
             task_queue=script.queue,
         )
         await asyncio.wait_for(script.begun["evict_failed_pod"].wait(), 120)
-        running = await until_nonzero(client, script, WITHOUT_BUDGET, "running")
-        assert 3600 < running[WITHOUT_BUDGET]["running"] < 3600 + elapsed()
+        running = await until_nonzero(client, script, WITHOUT_FAULT_TOLERANCE, "running")
         assert 0 < running[WITHOUT_FAULT_TOLERANCE]["running"] < elapsed()
         assert not running[WAITING]
 
@@ -190,7 +175,6 @@ async def test_durations_of_running_and_held_replacements_count_up_to_now(
         await asyncio.wait_for(script.begun["stand_guard"].wait(), 120)
         held = await until_nonzero(client, script, WAITING, "resolve")
         assert 0 < held[WAITING]["resolve"] < elapsed() - before
-        assert held[WITHOUT_BUDGET]["running"] == 0, "the PodDisruptionBudget exists again during the hold"
         longer = held[WITHOUT_FAULT_TOLERANCE]["running"]
         assert running[WITHOUT_FAULT_TOLERANCE]["running"] < longer < elapsed()
         await run.execute_update("resolve", {"choice": "abandon", "by": "ann"})

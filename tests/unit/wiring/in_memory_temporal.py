@@ -66,8 +66,6 @@ class Run:
         self.disturbances = {}
         """By the number of a step or the name of a step's first call, what happens while that step runs."""
         self.parent = None
-        self.lacking_markers = set()
-        """The patch markers that the history lacks, because an earlier release has written it."""
         self.lines, self.steps, self.done = [], [], []
         self.record = None
         """The furthest phase in the record, if there is a record."""
@@ -100,7 +98,6 @@ class Run:
 
     def _functions(self):
         ignored = (
-            "deprecate_patch",
             "register_random_seed_callback",
             "set_current_details",
             "upsert_search_attributes",
@@ -114,7 +111,7 @@ class Run:
             "logger": logging.getLogger(__name__),
             "memo_value": lambda _key, default, **_: default,
             "now": lambda: NOW + timedelta(seconds=asyncio.get_running_loop().time()),
-            "patched": lambda marker: marker not in self.lacking_markers,
+            "patched": lambda _: True,
             "random_seed": lambda: self._seed,
             "start_activity_method": self._start_activity,
             "start_child_workflow": self._start_child,
@@ -391,10 +388,6 @@ def person(*answers):
 
 def only_the_run_id_shows_a_reset(run):
     run._run_id = "reset"
-
-
-def without_markers(*markers):
-    return lambda run: run.lacking_markers.update(markers)
 
 
 def meanwhile(**by_step):

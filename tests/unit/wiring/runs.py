@@ -4,18 +4,10 @@ import asyncio
 from dataclasses import dataclass
 
 from replace_etcd.models.reset import ResetExamined
-from tests.unit.wiring.in_memory_temporal import Fails, Run, without_markers
+from tests.unit.wiring.in_memory_temporal import Fails, Run
 from workflows.recover_etcd import RecoverEtcd
 
 SWEEPS = {"fails": Fails(), "is aborted": "abort", "loses the record": Fails("LockLost"), "is reset": "reset"}
-
-release_0_7 = without_markers(
-    "a-reset-restarts-the-run",
-    "the-first-task-is-reset",
-    "the-approval-follows-a-reset",
-    "an-approval-covers-effects",
-    "the-copy-yields-to-the-learner",
-)
 
 
 @dataclass(frozen=True)

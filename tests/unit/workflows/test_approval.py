@@ -6,10 +6,10 @@ from replace_etcd.models.failed_replicas import ApprovedPlan, digest
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Member
 from replace_etcd.models.request import Approval, NodeDown
+from replace_etcd.runs.replacement_effects import digest_of_effects
 from tests.support.doubles.planning import resumed_with_silent
 from tests.support.doubles.records import record
 from tests.support.scripted.script import TARGET
-from workflows.replacement.approval import had_same_fields
 from workflows.replacement.parent import Parent
 
 LOST = TARGET.model_copy(update={"node_ready": False, "node_lease": "2026-01-01T00:00:00Z"})
@@ -28,13 +28,12 @@ DELETED = LOST.model_copy(update={"node_uid": "", "node_hostname": "", "node_lea
     ],
     ids=["deleted", "pod deleted", "was Ready", "another node", "restarted", "registered again"],
 )
-def test_what_an_approval_allows(approved, now, holds, monkeypatch) -> None:  # type: ignore[no-untyped-def]
-    monkeypatch.setattr("temporalio.workflow.patched", lambda _: True)
-    assert had_same_fields(approved, now) is holds
+def test_what_an_approval_allows(approved, now, holds) -> None:  # type: ignore[no-untyped-def]
+    assert approved.allows(now) is holds
     together = Parent(
         ApprovedPlan(
             digest=digest(approved),
-            digest_without_node="" if approved.node_ready else digest(approved.without_node),
+            digest_without_node="" if approved.node_ready else digest_of_effects(approved),
             approval=Approval(approver="ann"),
             node_down=NodeDown(by="ann", reason="no power"),
             lost_lease=approved.node_lease,

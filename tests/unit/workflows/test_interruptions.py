@@ -70,7 +70,6 @@ def engine(monkeypatch):
     )
     monkeypatch.setattr(workflow, "info", lambda: info)
     monkeypatch.setattr(workflow, "now", lambda: datetime(2026, 1, 1, tzinfo=UTC))
-    monkeypatch.setattr(workflow, "deprecate_patch", lambda _: None)
     monkeypatch.setattr(workflow, "start_activity_method", engine.start_activity)
     return engine
 

@@ -2,7 +2,6 @@
 
 import asyncio
 
-from replace_etcd.models import changed
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.request import SignedReason
 from replace_etcd.models.reset import ResetExamined
@@ -15,10 +14,9 @@ from tests.unit.wiring.in_memory_temporal import (
     planned,
     request,
     results,
-    without_markers,
 )
-from tests.unit.wiring.runs import cases, disturbed_by, release_0_7
-from tests.unit.wiring.situations.replacement_runs import REFUSES, dead, plan_with, preflight, replacement
+from tests.unit.wiring.runs import cases, disturbed_by
+from tests.unit.wiring.situations.replacement_runs import dead, plan_with, preflight, replacement
 from tests.unit.wiring.world import InTurn, both
 
 asks = request(require_approval=True)
@@ -34,10 +32,6 @@ record_is_gone = results(examine_reset=ResetExamined())
 
 async def verified_slowly(*_):
     return await asyncio.sleep(60, ApprovalChecked(is_verified=True))
-
-
-def planned_by_another_run(run, input):
-    return changed(preflight(run, input), run_id="reset")
 
 
 CASES = cases(
@@ -71,11 +65,6 @@ CASES = cases(
         ],
         "a hold is abandoned while a retry is verified": [wipe_fails, verified, person("retry & abandon")],
         "a signal cannot be verified": [asks, verified, person("approve, by signal")],
-        "an earlier release verifies only approvals": [
-            without_markers("every-answer-is-verified"),
-            asks,
-            not_verified,
-        ],
         "a retry is not verified": [wipe_fails, not_verified, person("retry")],
         "a confirmation is not verified": [dead, not_verified, person("off")],
         "a hold gets two answers": [wipe_fails, person("abandon & retry")],
@@ -87,16 +76,6 @@ CASES = cases(
         "a reset repeats a retry": [wipe_fails, person("retry & reset"), results(stand_guard=StepResult())],
         "a reset repeats a confirmation": [dead, person("off & reset")],
         "a reset goes back to the first task": [only_the_run_id_shows_a_reset, was_stopped],
-        "release 0.7.0 is reset to the first task": [
-            release_0_7,
-            results(preflight=planned_by_another_run),
-            was_stopped,
-        ],
-        "release 0.7.0 is reset during a step, and the plan refuses": [
-            release_0_7,
-            meanwhile(take_snapshot="reset"),
-            results(preflight=InTurn(preflight, REFUSES)),
-        ],
         "a stopped run is reset after its rollback": [meanwhile(drain_node="reset & abort"), record_is_gone],
         "a stopped run is reset after its removal and its end": [
             meanwhile(add_member="reset & abort"),

@@ -9,7 +9,7 @@ from replace_etcd.models.steps import ApprovalChecked, NodeTaken
 from replace_etcd.runs.replacement_effects import digest_of_effects
 from tests.support.scripted.script import TARGET
 from tests.unit.wiring.in_memory_temporal import Fails, meanwhile, person, planned, request, results
-from tests.unit.wiring.runs import cases, disturbed_by, release_0_7
+from tests.unit.wiring.runs import cases, disturbed_by
 from tests.unit.wiring.situations.replacement_runs import (
     REFUSES,
     dead,
@@ -224,21 +224,6 @@ CASES = cases(
             results(preflight=InTurn(preflight, disturbed_by("reset", preflight), preflight))
         ],
         "a parent has it, and the worker asks as well": [child_of()],
-        "release 0.7.0 finds the same plan after a wait": [
-            release_0_7,
-            results(take_node=NodeTaken(waited=True)),
-        ],
-        "release 0.7.0 finds another member": [
-            release_0_7,
-            results(preflight=InTurn(preflight, plan_with(member_id="b9"))),
-        ],
-        "release 0.7.0 finds another member after a wait": [
-            release_0_7,
-            results(
-                take_node=NodeTaken(waited=True),
-                preflight=InTurn(preflight, preflight, plan_with(member_id="b9")),
-            ),
-        ],
         "the node is Ready when it is confirmed to be off": [
             dead,
             person("approve", "off"),
@@ -259,18 +244,6 @@ CASES = cases(
             dead,
             child_of(node_down=NodeDown(by="ann"), lost_lease="then"),
             results(preflight=plan_with(node="node-2", node_ready=False, pod_uid="uid-1")),
-        ],
-        "release 0.7.0 finds the node Ready again": [
-            release_0_7,
-            dead,
-            person("approve", "retry"),
-            results(preflight=InTurn(preflight, preflight, plan_with(node_ready=True, node_lease="now"))),
-        ],
-        "release 0.7.0 finds that the old data is to be kept": [
-            release_0_7,
-            results(
-                take_node=NodeTaken(waited=True), preflight=InTurn(preflight, plan_with(keeps_old_data=True))
-            ),
         ],
         "it is aborted before a second removal": [person("abort"), target(follows_earlier_removal=True)],
     },

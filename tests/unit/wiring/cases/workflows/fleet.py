@@ -19,7 +19,7 @@ from replace_etcd.models.result import Outcome, ReplacementResult
 from replace_etcd.models.steps import ApprovalChecked
 from replace_etcd.models.survey import Replacement
 from tests.support.scripted.script import TARGET
-from tests.unit.wiring.in_memory_temporal import person, planned, request, results, without_markers
+from tests.unit.wiring.in_memory_temporal import person, planned, request, results
 from tests.unit.wiring.runs import cases, disturbed_by
 from tests.unit.wiring.situations.cluster import NAMESPACE, REPLICA
 from tests.unit.wiring.situations.replacement_runs import REFUSES, dead, moves, plan_with, preflight
@@ -178,10 +178,6 @@ CASES = cases(
             results(examine_reset=ResetExamined(stop=SignedReason(by="ann"))),
         ],
         "one holds, and the others follow": [first_child(child_holds), person("approve", "retry")],
-        "release 0.8.0 is abandoned while one holds": [
-            first_child(child_holds),
-            without_markers("an-abandoned-run-is-no-success"),
-        ],
         "it is abandoned at a dead node after a replacement": [results(preflight=InTurn(preflight, LOST))],
         "the answer is for a hold": [person("retry")],
         "two nodes are dead": [

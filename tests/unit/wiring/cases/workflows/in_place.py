@@ -26,12 +26,6 @@ CASES = cases(
         "the image adds the member": [target(joins_by_itself=True, service_to_widen="")],
         "another member has failed": [target(other_members=[OTHER])],
         "the runbook has left a Pod": [resumes(Phase.ADDING), target(stray_utility_uid="1")],
-        "an earlier release has planned it": [target(learner_pod_comes_first=False)],
-        "that plan rolls back": [
-            target(learner_pod_comes_first=False),
-            resumes(Phase.PROTECTING),
-            meanwhile(take_snapshot=Fails()),
-        ],
         "nodes may not be read": [
             target(node_uid="unseen"),
             resumes(Phase.PROTECTING),

@@ -19,7 +19,7 @@ from replace_etcd.models.repair import Repair
 from replace_etcd.models.reset import ResetExamined
 from replace_etcd.models.steps import SnapshotTaken, StepResult
 from tests.unit.wiring.in_memory_temporal import Fails, meanwhile, person, planned, request, results
-from tests.unit.wiring.runs import SWEEPS, cases, disturbed_by, release_0_7
+from tests.unit.wiring.runs import SWEEPS, cases
 from tests.unit.wiring.situations.cluster import FIRST, LAST, SNAPSHOT, TO_COPY
 from tests.unit.wiring.situations.recovery import (
     DIAGNOSIS,
@@ -155,23 +155,6 @@ CASES = [
             "the plan has no diagnosis": [planned(diagnosis=None)],
             "a reset comes during the question": [person("reset", "approve")],
             "a reset comes after the switch": [meanwhile(start_members="reset")],
-            "release 0.7.0 is reset before the switch": [release_0_7, meanwhile(stop_clients="reset")],
-            "release 0.7.0 is reset to before a switch": [
-                release_0_7,
-                meanwhile(stop_clients="reset"),
-                results(examine_reset=ResetExamined(furthest=Phase.SWITCHING)),
-            ],
-            "release 0.7.0 is reset during the switch": [release_0_7, meanwhile(switch_data="reset")],
-            "release 0.7.0 is reset after its end": [
-                release_0_7,
-                meanwhile(switch_data="reset"),
-                results(examine_reset=ResetExamined()),
-            ],
-            "release 0.7.0 is reset after its end, to the start of the members": [
-                release_0_7,
-                meanwhile(start_members="reset"),
-                results(examine_reset=ResetExamined()),
-            ],
             "a reset comes before the switch": [meanwhile(stop_members="reset")],
             "a reset finds the record of an earlier run": [
                 meanwhile(stop_clients="reset"),
@@ -186,12 +169,6 @@ CASES = [
             "a reset comes after the end": [
                 meanwhile(stop_clients="reset"),
                 results(examine_reset=ResetExamined()),
-            ],
-            "release 0.7.0 rolls back what a reset has forgotten": [
-                release_0_7,
-                meanwhile(examine_data="reset"),
-                results(examine_reset=ResetExamined(furthest=Phase.STOPPING)),
-                person("decline"),
             ],
             "the rollback loses the record": [
                 meanwhile(stop_members=Fails(), start_members=Fails("LockLost"))
@@ -219,16 +196,6 @@ CASES = [
                     plan_recovery=lambda run, input: plan_recovery(
                         Named("", **vars(run) | {"record": None}), input
                     )
-                ),
-            ],
-            "release 0.7.0 is reset before it continues a switch": [
-                release_0_7,
-                continues(Phase.SWITCHING),
-                results(
-                    confirm_recovery_plan=InTurn(
-                        disturbed_by("reset", lambda *_: PlanConfirmed()), PlanConfirmed()
-                    ),
-                    examine_reset=ResetExamined(furthest=Phase.SWITCHING),
                 ),
             ],
             "the request has given the snapshot": [

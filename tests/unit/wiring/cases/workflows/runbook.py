@@ -6,7 +6,6 @@ from replace_etcd.models.phase import Phase
 from replace_etcd.models.request import SignedReason
 from replace_etcd.models.reset import ResetExamined
 from replace_etcd.models.steps import (
-    BudgetDeleted,
     EarlierChanges,
     LeftInPlace,
     MemberRemoved,
@@ -16,8 +15,8 @@ from replace_etcd.models.steps import (
     StepResult,
 )
 from tests.support.scripted.script import TARGET, VOTERS
-from tests.unit.wiring.in_memory_temporal import Fails, meanwhile, person, request, results, without_markers
-from tests.unit.wiring.runs import SWEEPS, cases, disturbed_by, release_0_7
+from tests.unit.wiring.in_memory_temporal import Fails, meanwhile, person, request, results
+from tests.unit.wiring.runs import SWEEPS, cases, disturbed_by
 from tests.unit.wiring.situations.cluster import LAST, ONE_DOWN
 from tests.unit.wiring.situations.replacement_runs import (
     REFUSES,
@@ -199,17 +198,6 @@ CASES = [
                 results(examine_reset=ResetExamined()),
             ],
             "a reset cannot be examined": [meanwhile(drain_node="reset"), results(examine_reset=Fails())],
-            "release 0.7.0 is reset before the removal": [release_0_7, meanwhile(drain_node="reset")],
-            "release 0.7.0 is reset after the removal": [release_0_7, meanwhile(add_member="reset")],
-            "release 0.7.0 is reset to before a removal": [
-                release_0_7,
-                meanwhile(drain_node="reset"),
-                results(examine_reset=forgotten(Phase.CLEANING)),
-            ],
-            "release 0.3.0 deletes the budget": [
-                without_markers("the-budget-is-never-deleted"),
-                results(delete_pod_disruption_budget=BudgetDeleted()),
-            ],
             "the rollback learns of another target": [
                 meanwhile(claim_replacement_record=Fails(), delete_replacement_record=Fails("MoreToPutBack")),
                 results(
