@@ -11,7 +11,6 @@ reached, and the backup of the PodDisruptionBudget. A *sweep* is a search in all
 from contextlib import suppress
 from datetime import timedelta
 
-from pydantic import ValidationError
 from temporalio import activity
 
 from activities import Activities
@@ -51,6 +50,7 @@ from replace_etcd.record.unfinished_recovery import STATES, how_to_continue
 from replace_etcd.record.unfinished_replacement import bring_back_survivors
 from replace_etcd.recovery import for_recovery
 from replace_etcd.steps.step import FIRST, step
+from replace_etcd.stored import record_from
 from replace_etcd.temporal.runs import Chain
 
 VERDICTS = {
@@ -252,13 +252,13 @@ class JanitorActivities(Activities):
     async def _classify(self, config_map: ConfigMap) -> Restored:
         user_cluster = config_map.namespace
         try:
-            record = Record.from_data(config_map.data)
+            record = record_from(config_map.data)
         except UnknownRecord as error:
             activity.logger.error(str(error))
             return Restored(user_cluster=user_cluster, verdict=JanitorAction.UNREADABLE).because(
                 error.failure
             )
-        except (ValidationError, KeyError) as error:
+        except (ValueError, KeyError) as error:
             cause = f"ConfigMap {user_cluster}/{self._tools.settings.record} is no valid record"
             invalid = Failure(cause=cause, said=str(error), remedies=[BY_HAND])
             activity.logger.error(str(invalid))
@@ -300,7 +300,7 @@ class JanitorActivities(Activities):
             raise LockLost(
                 f"there is no record (ConfigMap {input.user_cluster}/{name}): its run has restored everything"
             )
-        return config_map, Record.from_data(config_map.data)
+        return config_map, record_from(config_map.data)
 
     async def _must_be_free(self, record: Record, input: TakeOverInput) -> None:
         """Check again right before the takeover: a reset, a new run or a person may have claimed the record."""

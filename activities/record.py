@@ -41,6 +41,7 @@ from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.recovery.clients import clients_down
 from replace_etcd.steps.step import FIRST, step
 from replace_etcd.steps.toolbox import Toolbox
+from replace_etcd.stored import record_from
 
 
 class RecordActivities(Activities):
@@ -180,8 +181,8 @@ async def _claim(tools: Toolbox, input: FencedInput) -> str:
     try:
         created = await tools.cluster.create(CONFIG_MAP, manifest, namespace)
     except Conflict:
-        return await _find_or_take_over(tools, input, Record.from_data(manifest.data))
-    record = Record.from_data(created.data)
+        return await _find_or_take_over(tools, input, record_from(manifest.data))
+    record = record_from(created.data)
     tools.records[namespace] = created, record
     send_event(tools, record)
     return f"ConfigMap {namespace}/{tools.settings.record} created"
@@ -244,4 +245,4 @@ async def _get(tools: Toolbox, input: FencedInput) -> ConfigMap | None:
 async def _read(tools: Toolbox, input: FencedInput) -> tuple[ConfigMap, Record]:
     if (config_map := await _get(tools, input)) is None:
         raise LockLost(f"somebody deleted the record (ConfigMap {tools.settings.record})")
-    return config_map, Record.from_data(config_map.data)
+    return config_map, record_from(config_map.data)

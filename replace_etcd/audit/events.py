@@ -9,6 +9,7 @@ from sqlalchemy import ColumnElement, Connection, RowMapping, func, insert, sele
 from replace_etcd.audit import chain
 from replace_etcd.audit.schema import events, heads, lock_appends
 from replace_etcd.models.audit import AuditEvent, EventKind
+from replace_etcd.stored import upgraded_event
 
 ADMIN_CLUSTER = "admin_cluster"
 
@@ -50,7 +51,7 @@ def _append_head(connection: Connection, run_id: str, number: int, newest: str) 
 
 
 def _columns(event: AuditEvent) -> dict[str, object]:
-    """Return an event's columns. The admin cluster goes into the body, so that the released schema can stay."""
+    """Return an event's columns. The admin cluster goes into the body, because the hash covers fixed columns."""
     fields = event.model_dump(mode="json")
     data = fields.pop("data")
     if name := fields.pop(ADMIN_CLUSTER, ""):
@@ -96,7 +97,8 @@ def _in_order(stored: list[AuditEvent]) -> list[AuditEvent]:
 
 def _event(row: RowMapping) -> AuditEvent:
     data = json.loads(row["body"])
-    return AuditEvent.model_validate({**row, ADMIN_CLUSTER: data.pop(ADMIN_CLUSTER, ""), "data": data})
+    fields = {**row, ADMIN_CLUSTER: data.pop(ADMIN_CLUSTER, ""), "data": data}
+    return upgraded_event(AuditEvent.model_validate(fields))
 
 
 def text_of(moment: datetime) -> str:

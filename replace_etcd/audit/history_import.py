@@ -16,12 +16,13 @@ from temporalio.api.enums.v1 import EventType, WorkflowTaskFailedCause
 from temporalio.api.history.v1 import HistoryEvent
 from temporalio.client import WorkflowHistory
 
+from replace_etcd import stored
 from replace_etcd.audit.examined_plan import with_examined_plan
 from replace_etcd.models import kinds
 from replace_etcd.models.audit import KIND_OF_UPDATE, AuditEvent, EventKind
 from replace_etcd.models.plan import Plan
 from replace_etcd.models.result import Outcome
-from replace_etcd.models.shown import member_of, to_show
+from replace_etcd.models.shown import member_of
 from replace_etcd.models.steps import StepResult
 from replace_etcd.temporal.encryption import CannotDecrypt, Encryption, decrypt
 
@@ -61,11 +62,11 @@ def events_of(text: str, encryption: Encryption | None = None) -> list[AuditEven
     if name not in accepted:
         raise InvalidHistory(f"is the history of a {name}, not of a {' or a '.join(accepted)}")
     try:
-        read = list(_HistoryReader(events, kinds.of_type(name)).read())
+        read = [*map(stored.upgraded_event, _HistoryReader(events, kinds.of_type(name)).read())]
         if kinds.of_type(name).replaces_members:
             return read
         final = _result_in(events[-1]).get("plan")
-        return with_examined_plan(read, to_show(Plan, final) if final else None)
+        return with_examined_plan(read, stored.read(Plan, final) if final else None)
     except ValidationError as error:
         problem = error.errors(include_url=False)[0]
         raise InvalidHistory(

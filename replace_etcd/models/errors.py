@@ -164,8 +164,8 @@ class RemovalForgotten(LockLost):
     """The workflow was reset to before the member's removal, but the record shows the removal: read the state again."""
 
 
-class UnknownRecord(LockLost, ValueError, released_as="LockLost"):
-    """A newer release has written the record, with a phase or another value whose meaning this release cannot know."""
+class UnknownRecord(LockLost, released_as="LockLost"):
+    """The record has a higher format number than this program reads."""
 
 
 class EarlierChangesUnknown(ReplacementError, released_as="MoreToPutBack"):

@@ -6,21 +6,22 @@ Besides the lock and the state of the fence, the record has the instructions for
 import json
 from datetime import datetime, timedelta
 from enum import StrEnum
-from typing import Self
 
-from pydantic import Field, ValidationError
+from pydantic import Field
 
 from replace_etcd.models import Message, Successor, kinds
 from replace_etcd.models.ending import Quotation
-from replace_etcd.models.errors import UnknownRecord
 from replace_etcd.models.internal import Excerpt, Internal
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Backup
 from replace_etcd.models.recovery import Action, RecoveryTarget, Target
 from replace_etcd.models.result import Outcome
-from replace_etcd.models.shown import to_show, unknown_values
 from replace_etcd.models.target import IfSet, ReplacementTarget
 
+FORMAT = 2
+"""Raise this number if a reader of the present format would act wrongly on the record, or drop a field that matters."""
+FORMAT_MARK = f" (format {FORMAT})"
+"""Follows the stored phase, so that a reader that knows no format number refuses the record, too."""
 RECORD = "record.json"
 BY_HAND = "what-to-do-by-hand.txt"
 # A person who continues with kubectl writes their name under this key. No attempt of any run changes anything after
@@ -91,8 +92,6 @@ class Record(Successor):
     """By pod, the ID of the learner that a recovery has added; empty from before `member add` until the ID is known.
 
     None if that is not known: the record was created again, or an earlier release has written it."""
-    histories_to_keep: IfSet[list[str]] = []
-    """The IDs of the members whose data the run sets aside. Only releases up to 0.9.0 write and use this."""
     stop_effects: IfSet[dict[str, StopEffect]] = {}
     """By replica. Written before the stop, so that every rollback knows whether the pod may start again."""
     evicted: IfSet[list[EvictedPod]] = []
@@ -150,26 +149,6 @@ class Record(Successor):
     def to_data(self) -> dict[str, str]:
         """Return the ConfigMap's data: the JSON, the instructions, and the name of a person who has taken over."""
         taken = {TAKEN_BY_HAND: self.taken_by_hand} if self.taken_by_hand else {}
-        for_people = {"by_hand", "taken_by_hand"}
-        return {RECORD: self.model_dump_json(exclude=for_people, indent=1), BY_HAND: self.by_hand} | taken
-
-    @classmethod
-    def from_data(cls, data: dict[str, str]) -> Self:
-        """Read the record from the data of a ConfigMap; `UnknownRecord` if a newer release has written it."""
-        for_people = {"by_hand": data.get(BY_HAND, ""), "taken_by_hand": data.get(TAKEN_BY_HAND, "")}
-        try:
-            return cls.model_validate_json(data[RECORD]).model_copy(update=for_people)
-        except ValidationError as error:
-            is_json = error.errors()[0]["type"] != "json_invalid"
-            if not (unknown := is_json and unknown_values(cls, json.loads(data[RECORD]))):
-                raise
-        raise UnknownRecord(
-            f"the record of {cls.to_show(data).workflow_id} is left as it is: it has the"
-            f" {' and the '.join(dict.fromkeys(unknown))}, which this release does not know."
-            " A newer release has written the record, so upgrade replace-etcd wherever it runs"
-        )
-
-    @classmethod
-    def to_show(cls, data: dict[str, str]) -> Self:
-        """Read the record only for display, with the values that this release does not know."""
-        return to_show(cls, json.loads(data[RECORD]))
+        fields = self.model_dump(mode="json", exclude={"by_hand", "taken_by_hand"})
+        stored = {"format": FORMAT} | fields | {"phase": self.phase + FORMAT_MARK}
+        return {RECORD: json.dumps(stored, indent=1, ensure_ascii=False), BY_HAND: self.by_hand} | taken

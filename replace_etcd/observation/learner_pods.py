@@ -5,13 +5,14 @@ from dataclasses import replace
 from replace_etcd.etcd.serving import learner_pod_of
 from replace_etcd.kubernetes.cluster import CONFIG_MAP
 from replace_etcd.kubernetes.edits.stopped_pod import is_kept_stopped
+from replace_etcd.models.errors import UnknownRecord
 from replace_etcd.models.phase import Phase
-from replace_etcd.models.record import Record
 from replace_etcd.models.recovery import RECORD_SUFFIX
 from replace_etcd.observation.reading import if_permitted
 from replace_etcd.observation.value import MemberEvidence, Observation
 from replace_etcd.runtime.gather import gather
 from replace_etcd.steps.toolbox import Toolbox
+from replace_etcd.stored import record_from
 
 
 async def with_learner_pods(tools: Toolbox, observed: Observation) -> Observation:
@@ -35,6 +36,6 @@ async def _has_recovery(tools: Toolbox, observed: Observation) -> bool:
     name = tools.settings.record.removesuffix(RECORD_SUFFIX) + RECORD_SUFFIX
     record = await if_permitted(tools.cluster.get(CONFIG_MAP, name, observed.namespace))
     try:
-        return record is not None and Record.to_show(record.data).phase is not Phase.EXAMINING
-    except (KeyError, ValueError):  # the plan reports a malformed record
+        return record is not None and record_from(record.data).phase is not Phase.EXAMINING
+    except (KeyError, ValueError, UnknownRecord):  # the plan reports a record that cannot be read
         return True

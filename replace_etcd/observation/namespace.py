@@ -29,6 +29,7 @@ from replace_etcd.observation.replica import now_of
 from replace_etcd.observation.starts import with_starts
 from replace_etcd.observation.value import Unread
 from replace_etcd.steps.toolbox import Toolbox
+from replace_etcd.stored import record_from
 from replace_etcd.temporal.runs import Chain
 
 References = dict[tuple[str, str], ConfigMap | Unread | None]
@@ -54,7 +55,7 @@ async def read_owner(tools: Toolbox, name: str) -> UserCluster | Unread | None:
 async def record_in(tools: Toolbox, namespace: str) -> Record | None:
     """Return the record of the namespace's replacement."""
     found = await tools.cluster.get(CONFIG_MAP, tools.settings.record, namespace)
-    return Record.from_data(found.data) if found else None
+    return record_from(found.data) if found else None
 
 
 async def observe_record(tools: Toolbox, namespace: str, workflow_id: str) -> tuple[Record, Chain] | None:

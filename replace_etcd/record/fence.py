@@ -50,6 +50,7 @@ from replace_etcd.record.ownership import (
     wait_for_lease_end,
 )
 from replace_etcd.steps.toolbox import Toolbox
+from replace_etcd.stored import record_from
 from replace_etcd.temporal.runs import Chain
 
 LEASE = LONGEST_LEASE
@@ -241,7 +242,7 @@ class Attempt:
         config_map = await self._tools.cluster.get(CONFIG_MAP, name, namespace)
         if config_map is None:
             raise RecordGone(GONE.format(namespace=namespace, name=name))
-        return config_map, Record.from_data(config_map.data)
+        return config_map, record_from(config_map.data)
 
     async def peek(self) -> Record | None:
         """Read the record without taking it; None if missing, `LockLost` if another workflow or a person has it."""
@@ -341,7 +342,7 @@ class Attempt:
 
         This stops a worker that was suspended while other workers completed its step and all later steps.
         """
-        run = Record.from_data(new_record(self._tools, self._input).data)
+        run = record_from(new_record(self._tools, self._input).data)
         chain = await self._tools.runs.state_of(run)
         if chain is Chain.UNKNOWN:
             raise NotYet("the record is missing, and Temporal does not say whether this run has ended")
@@ -363,7 +364,7 @@ class Attempt:
             raise RecordGone(GONE.format(namespace=config_map.namespace, name=config_map.name)) from error
         # Only after the response: until then, the record may belong to another attempt.
         self._written, self._until, self._sent_at = (replaced, written), until, sent_at
-        before = Record.from_data(config_map.data)
+        before = record_from(config_map.data)
         if deserves_event(before, written):
             send_event(self._tools, written)
 

@@ -11,8 +11,6 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 from enum import Enum
 
-from pydantic import ValidationError
-
 from replace_etcd.kubernetes.cluster import CONFIG_MAP, NAMESPACE, NODE
 from replace_etcd.kubernetes.edits import cordon
 from replace_etcd.kubernetes.edits.out_of_service import taint_holders
@@ -27,6 +25,7 @@ from replace_etcd.models.record import Record
 from replace_etcd.models.steps import LONG_AGO, Fence
 from replace_etcd.observation.replica import now_of
 from replace_etcd.steps.toolbox import Toolbox
+from replace_etcd.stored import record_from
 from replace_etcd.temporal.runs import Chain
 
 # Not the activity's logger: `diagnose` imports this module, and must not import Temporal.
@@ -88,7 +87,7 @@ def holder_names(node: Node) -> list[str]:
 async def read_record(tools: Toolbox, user_cluster: str, name: str = "") -> Record | None:
     """Read the record `name`, by default `tools.settings.record`, without taking it; None if there is none."""
     config_map = await tools.cluster.get(CONFIG_MAP, name or tools.settings.record, user_cluster)
-    return Record.from_data(config_map.data) if config_map else None
+    return record_from(config_map.data) if config_map else None
 
 
 async def examine_holder(tools: Toolbox, node: Node, user_cluster: str) -> Holder:
@@ -97,7 +96,7 @@ async def examine_holder(tools: Toolbox, node: Node, user_cluster: str) -> Holde
         return Holder(user_cluster, *await _state_of(tools, node, user_cluster))
     except (Forbidden, UnknownRecord) as error:
         return Holder(user_cluster, HolderState.UNKNOWN, f"its state cannot be read: {error}")
-    except (ValidationError, KeyError):
+    except (ValueError, KeyError):
         return Holder(user_cluster, HolderState.UNKNOWN, "its record, or the node's annotation, is malformed")
 
 
@@ -160,7 +159,7 @@ async def _state_by_annotation(
 
 
 async def _state_by_record(tools: Toolbox, stored: ConfigMap, *, has_cordon: bool) -> tuple[HolderState, str]:
-    record = Record.from_data(stored.data)
+    record = record_from(stored.data)
     if record.taken_by_hand:
         return HolderState.ACTIVE, f"{record.taken_by_hand} continues {record.workflow_id} by hand"
     chain = Chain.CLOSED if record.outcome else await tools.runs.state_of(record)

@@ -34,6 +34,11 @@ class UnfinishedRecovery:
     remedy: Remedy
 
 
+def of_unknown_record(error: UnknownRecord) -> UnfinishedRecovery:
+    """Treat the run of a record that cannot be read as the worst case: an unfinished recovery."""
+    return UnfinishedRecovery(error.failure.cause, error.failure.remedies[0])
+
+
 async def unfinished_recovery(tools: Toolbox, stateful_set: StatefulSet) -> UnfinishedRecovery | None:
     """Return the unfinished recovery of this StatefulSet, whether its run is still open or not."""
     namespace = stateful_set.namespace
@@ -42,12 +47,7 @@ async def unfinished_recovery(tools: Toolbox, stateful_set: StatefulSet) -> Unfi
     try:
         record = await read_record(tools, namespace, record_name)
     except UnknownRecord as error:
-        return UnfinishedRecovery(
-            f"a recovery may hold {namespace}/{name}: {error}",
-            Remedy.of(
-                f"continue with the release that has begun the recovery, and do not scale {name} yourself"
-            ),
-        )
+        return of_unknown_record(error)
     except (Forbidden, KeyError, ValueError):  # the annotation still shows the recovery
         record = None
     if record and record.recovery and record.recovery.stateful_set == name and record.furthest in STATES:

@@ -14,14 +14,18 @@ from replace_etcd.models.recovery import RECORD_SUFFIX
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.observation.value import Observation
 from replace_etcd.steps.toolbox import Toolbox
+from replace_etcd.stored import record_from
 
 
 async def readable_record(tools: Toolbox, namespace: str) -> Record | None:
-    """Return the record of a replacement; None if it is missing or unreadable. A plan reports an unreadable record."""
+    """Return the record of a replacement; None if it is missing, forbidden or malformed, which a plan reports.
+
+    Raises `UnknownRecord` for a newer format.
+    """
     with suppress(Forbidden, KeyError, ValueError):
         name = tools.settings.record.removesuffix(RECORD_SUFFIX)
         found = await tools.cluster.get(CONFIG_MAP, name, namespace)
-        return Record.to_show(found.data) if found else None
+        return record_from(found.data) if found else None
     return None
 
 

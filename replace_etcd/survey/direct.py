@@ -25,7 +25,7 @@ from replace_etcd.kubernetes.objects import Object
 from replace_etcd.kubernetes.shapes.hosted_etcd import read_etcd
 from replace_etcd.models.commands import ours
 from replace_etcd.models.diagnosed import Diagnosed, DiagnosedEtcd, DiagnosedMember, KeptData, State
-from replace_etcd.models.errors import Forbidden, ReplacementError
+from replace_etcd.models.errors import Forbidden, ReplacementError, UnknownRecord
 from replace_etcd.models.etcd_diagnosis import ActionKind, Cure
 from replace_etcd.models.invalid import did_you_mean
 from replace_etcd.models.large_database import FullComparison, remedy_to_compare_in_full
@@ -245,7 +245,7 @@ def _diagnosed(
     found: ExaminedEtcd,
     kept: dict[str, Kept],
     cautions: Cautions,
-    records: Sequence[Record] = (),
+    records: Sequence[Record | UnknownRecord] = (),
     *,
     comparison: FullComparison = USUAL_COMPARISON,
 ) -> DiagnosedEtcd:
@@ -311,7 +311,7 @@ def _remedy_to_complete(found: ExaminedEtcd, comparison: FullComparison) -> Reme
     return remedy_to_compare_in_full(found.etcd.namespace, seconds)
 
 
-def _last_step(found: ExaminedEtcd, records: Sequence[Record]) -> Remedy | None:
+def _last_step(found: ExaminedEtcd, records: Sequence[Record | UnknownRecord]) -> Remedy | None:
     """Return what is left to do for a serving etcd. An unfinished run comes first: it restores its own changes."""
     if (observed := found.evidence) is None:
         return None

@@ -25,7 +25,7 @@ from replace_etcd.kubernetes.objects import StatefulSet
 from replace_etcd.kubernetes.pods.member_pods import MISSING, MemberPods
 from replace_etcd.kubernetes.shapes.hosted_etcd import FEWEST
 from replace_etcd.models.discovery import HostedEtcd
-from replace_etcd.models.errors import ClusterError, Forbidden, NotSent, Unreachable
+from replace_etcd.models.errors import ClusterError, Forbidden, NotSent, UnknownRecord, Unreachable
 from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.survey import Health, Replacement, SurveyedEtcd, SurveyedMember
@@ -43,6 +43,7 @@ from replace_etcd.observation.value import (
 from replace_etcd.observation.whole_etcd import with_times_of_sources
 from replace_etcd.record.unfinished_recovery import (
     UnfinishedRecovery,
+    of_unknown_record,
     unfinished_recovery,
 )
 from replace_etcd.record.unfinished_replacement import with_unfinished_replacement
@@ -153,10 +154,11 @@ class EtcdSurvey:
         in_detail = thoroughly or not trusts_ready
         has_findings = diagnosis and (diagnosis.slow or not diagnosis.is_healthy)
         if observed and diagnosis and (recovery or (in_detail and has_findings)):
-            remedy = recovery.remedy if recovery else None
-            observed = replace(
-                await with_unfinished_replacement(self._tools, observed), unfinished_recovery=remedy
-            )
+            try:
+                observed = await with_unfinished_replacement(self._tools, observed)
+            except UnknownRecord as error:
+                replacement, why, recovery = Replacement.REFUSED, error.failure, of_unknown_record(error)
+            observed = replace(observed, unfinished_recovery=recovery.remedy if recovery else None)
             if not trusts_ready and (
                 diagnosis.clues or any(each.cause is Cause.CERTIFICATE for each in diagnosis.failed)
             ):

@@ -16,7 +16,7 @@ from replace_etcd.kubernetes.objects import StatefulSet
 from replace_etcd.models import kinds
 from replace_etcd.models.commands import ours
 from replace_etcd.models.discovery import UnfinishedRun
-from replace_etcd.models.errors import Forbidden
+from replace_etcd.models.errors import Forbidden, UnknownRecord
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.record import Record
@@ -27,6 +27,7 @@ from replace_etcd.record.unfinished_recovery import how_to_continue
 from replace_etcd.runs.situations import remedy_to_let_go
 from replace_etcd.runtime.gather import gather
 from replace_etcd.steps.toolbox import Toolbox
+from replace_etcd.stored import record_from
 
 SHOWN_FIELDS = {"workflow_id", "run_id", "started_at", "phase", "outcome", "held_by"}
 
@@ -50,7 +51,11 @@ async def find_unfinished(tools: Toolbox, namespace: str) -> Unfinished | None:
 
     A recovery comes before a replacement, which cannot continue until that recovery has ended.
     """
-    records = (await records_in(tools, [namespace], are_few=True))[namespace]
+    records = []
+    for found in (await records_in(tools, [namespace], are_few=True))[namespace]:
+        if isinstance(found, UnknownRecord):
+            raise found
+        records.append(found)
     record = max(records, key=lambda record: record.recovery is not None, default=None)
     pods = await tools.cluster.find(POD, namespace, labels=OF_STATEFUL_SETS)
     stopped = ", ".join(pod.name for pod in pods if has_finalizer(pod))
@@ -79,14 +84,17 @@ async def find_unfinished(tools: Toolbox, namespace: str) -> Unfinished | None:
 
 async def records_in(
     tools: Toolbox, namespaces: Collection[str], *, are_few: bool
-) -> dict[str, list[Record]]:
-    """Return the readable records of runs by namespace. For many namespaces, one listing finds those that have any."""
-    found: dict[str, list[Record]] = {namespace: [] for namespace in namespaces}
+) -> dict[str, list[Record | UnknownRecord]]:
+    """Return the records of runs by namespace. For many namespaces, one listing finds those that have any."""
+    found: dict[str, list[Record | UnknownRecord]] = {namespace: [] for namespace in namespaces}
 
     async def read(name: str, namespace: str) -> None:
-        with suppress(Forbidden, KeyError, ValueError):
-            if config_map := await tools.cluster.get(CONFIG_MAP, name, namespace):
-                found[namespace].append(Record.to_show(config_map.data))
+        try:
+            with suppress(Forbidden, KeyError, ValueError):
+                if config_map := await tools.cluster.get(CONFIG_MAP, name, namespace):
+                    found[namespace].append(record_from(config_map.data))
+        except UnknownRecord as error:
+            found[namespace].append(error)
 
     for name in (tools.settings.record + kind.record_suffix for kind in kinds.OF_ONE_ETCD):
         wanted = set(found)
@@ -97,10 +105,12 @@ async def records_in(
     return found
 
 
-def remedy_to_finish(stateful_set: StatefulSet, records: Collection[Record]) -> Remedy | None:
+def remedy_to_finish(stateful_set: StatefulSet, records: Collection[Record | UnknownRecord]) -> Remedy | None:
     """Return how a run is finished that still locks this etcd, although every member is healthy."""
     namespace, name = stateful_set.namespace, stateful_set.name
     for record in records:
+        if isinstance(record, UnknownRecord):
+            return record.failure.remedies[0].because(record.failure.cause)
         subject = record.recovery.stateful_set if record.recovery else record.replica
         if subject not in (name, *stateful_set.pod_names):
             continue

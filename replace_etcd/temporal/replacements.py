@@ -43,6 +43,7 @@ from temporalio.exceptions import (
 )
 from temporalio.service import RPCError, RPCStatusCode
 
+from replace_etcd import stored
 from replace_etcd.models import Input, heartbeat, kinds, shown_values
 from replace_etcd.models.advice_text import as_markdown, printable
 from replace_etcd.models.commands import ours
@@ -232,7 +233,7 @@ async def _start_for_one_etcd(
             payload(request),
             id=wanted,
             task_queue=task_queue,
-            result_type=ReplacementResult,
+            result_type=stored.type_of(ReplacementResult),
             id_conflict_policy=WorkflowIDConflictPolicy.FAIL,
             static_summary=summary(request),
             static_details=static_details(request),
@@ -281,12 +282,16 @@ _STARTERS: dict[RunKind, Callable[..., Awaitable[Handle]]] = {
 def handle_to_follow(client: Client, kind: RunKind, workflow_id: str, run_id: str | None) -> Handle:
     """The handle that follows a run to its result; it has no run id if the run may continue as a new run."""
     run_id = None if kind.continues_as_new else run_id
-    return client.get_workflow_handle(workflow_id, run_id=run_id, result_type=kind.result_model)
+    return client.get_workflow_handle(
+        workflow_id, run_id=run_id, result_type=stored.type_of(kind.result_model)
+    )
 
 
 def handle(client: Client, workflow_id: str, run_id: str | None) -> Handle:
     """The handle of one run; without a run id, of the newest run."""
-    return client.get_workflow_handle(workflow_id, run_id=run_id, result_type=ReplacementResult)
+    return client.get_workflow_handle(
+        workflow_id, run_id=run_id, result_type=stored.type_of(ReplacementResult)
+    )
 
 
 async def has_worker(client: Client, task_queue: str) -> bool:
@@ -508,6 +513,6 @@ def _failed(cause: BaseException | None) -> Ending:
 
 def _detail(error: ApplicationError) -> ReplacementResult | None:
     try:
-        return ReplacementResult.model_validate(error.details[0]) if error.details else None
+        return stored.read(ReplacementResult, error.details[0]) if error.details else None
     except ValidationError:
         return None

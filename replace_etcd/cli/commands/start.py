@@ -17,6 +17,7 @@ from temporalio.client import Client, WorkflowFailureError, WorkflowHandle
 from temporalio.exceptions import ApplicationError
 from temporalio.service import RPCError
 
+from replace_etcd import stored
 from replace_etcd.cli import attend, connection, invocation, options, requests, same_cluster, terminal
 from replace_etcd.cli.connection import retry_during_outage
 from replace_etcd.cli.console import new_console
@@ -404,5 +405,5 @@ async def _fleet_result(run: Run) -> FailedReplicasResult | None:
         result: FailedReplicasResult = await run.result()
     except WorkflowFailureError as error:
         details = error.cause.details if isinstance(error.cause, ApplicationError) else ()
-        return FailedReplicasResult.model_validate(details[0]) if details else None
+        return stored.read(FailedReplicasResult, details[0]) if details else None
     return result

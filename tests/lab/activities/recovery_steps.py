@@ -13,13 +13,13 @@ from lab.fixture.names import NAMESPACE, REPLICAS
 from replace_etcd.kubernetes.cluster import CONFIG_MAP
 from replace_etcd.models.errors import CommandFailed
 from replace_etcd.models.phase import Phase
-from replace_etcd.models.record import Record
 from replace_etcd.models.recovery import ID_PREFIX, RecoveryRequest
 from replace_etcd.models.steps import Fence
 from replace_etcd.record.config_map import record_data
 from replace_etcd.recovery import for_recovery
 from replace_etcd.settings import Settings
 from replace_etcd.steps.toolbox import TemporalIdentity, Toolbox
+from replace_etcd.stored import record_from
 from replace_etcd.temporal.runs import Chain
 from tests.support.activity_harness import ScriptedRuns
 from tests.support.recoveries.recovery import KEPT, workloads
@@ -111,7 +111,7 @@ class RecoverySteps:
         async def take_the_record():
             found = await self.product.cluster.get(CONFIG_MAP, RECORD, NAMESPACE)
             taken = {"attempt": "another", "until": datetime.now(UTC)}
-            record = Record.from_data(found["data"]).model_copy(update=taken)
+            record = record_from(found["data"]).model_copy(update=taken)
             data = record_data(for_recovery(self._tools()), record)
             await self.product.cluster.replace(CONFIG_MAP, found | {"data": data})
 

@@ -4,10 +4,10 @@ import pytest
 
 from replace_etcd.kubernetes.cluster import CONFIG_MAP
 from replace_etcd.models.phase import Phase
-from replace_etcd.models.record import Record
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.preflight.attempt import PreflightAttempt
 from replace_etcd.preflight.stages.objects import examine_record
+from replace_etcd.stored import record_from
 from tests.support.activity_harness import SETTINGS, ActivityHarness
 
 pytestmark = pytest.mark.tier("ci")
@@ -29,7 +29,7 @@ async def test_repeated_preflight_takes_over_the_changes_of_another_run(
     await harness.claim()
     config_map = await harness.cluster.get(CONFIG_MAP, SETTINGS.record, harness.target.user_cluster)
     assert config_map is not None
-    record = Record.from_data(config_map["data"]).model_copy(update=changes)
+    record = record_from(config_map["data"]).model_copy(update=changes)
     await harness.cluster.replace(CONFIG_MAP, config_map | {"data": record.to_data()})
     attempt = PreflightAttempt(
         harness.tools,

@@ -10,7 +10,8 @@ from temporalio import workflow
 from temporalio.worker import UnsandboxedWorkflowRunner, Worker
 
 from replace_etcd.models.etcd_diagnosis import EtcdDiagnosis
-from replace_etcd.models.record import RECORD, Record
+from replace_etcd.models.record import RECORD
+from replace_etcd.stored import record_from
 from tests.support.faults import user_cluster
 from tests.support.product import WITHIN, product_on_model
 from tests.support.releases.keep_state import IN_PLACE, WITH_NEW_VOLUME, answers_of, confirm_node_down
@@ -22,7 +23,7 @@ pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(900)
 OLDER = [pytest.param(release, marks=pytest.mark.tier("all")) for release in RELEASES[:-1]]
 TAKE_OVER = {"take_over": "its Temporal is gone"}
 READ_THE_AUDIT = ("audit list", "audit show")
-UNKNOWN_PHASE = "has the phase `compacting`, which this release does not know"
+NEWER_FORMAT = "it has format 3"
 NOT_IN_A_RESUMED_RUN = ("next", "postponed", "causes", "state", "clues", "failed.is_symptom")
 """In every release, the diagnosis of such a run says only that the replacement is not finished."""
 ENDED = {"uc-ended", "uc-approval-required"}
@@ -112,8 +113,8 @@ async def test_each_record_keeps_its_values(release):
     records = [each["object"]["data"] for each in state["objects"] if each["resource"][1] == "configmaps"]
     assert len(records) == len(state["etcd"].keys() - ENDED)
     for released in records:
-        now = Record.from_data(released).to_data()
-        assert [*changes(json.loads(released[RECORD]), json.loads(now[RECORD]), "record", values=True)] == []
+        now = record_from(released).model_dump_json()
+        assert [*changes(json.loads(released[RECORD]), json.loads(now), "record", values=True)] == []
 
 
 @pytest.mark.tier("ci")
@@ -197,10 +198,10 @@ async def test_the_audit_has_the_same_answers_and_its_chain_continues(product, r
 
 
 @pytest.mark.tier("ci")
-async def test_nothing_acts_on_a_record_with_the_phase_of_a_newer_release(product):
+async def test_nothing_acts_on_a_record_of_a_newer_format(product):
     name, record = "uc-cleaning", "kube-etcd-replacement"
     known = (await product.kube.get("configmaps", record, name))["data"]
-    newer = {RECORD: json.dumps(json.loads(known[RECORD]) | {"phase": "compacting"})}
+    newer = {RECORD: json.dumps(json.loads(known[RECORD]) | {"format": 3})}
     before = await objects_of(product, name)
     patched = await product.kube.patch("configmaps", record, {"data": newer}, name)
 
@@ -211,10 +212,10 @@ async def test_nothing_acts_on_a_record_with_the_phase_of_a_newer_release(produc
 
     for workflow_type in ("ReplaceEtcdReplica", "RecoverEtcd"):
         result = await product.result(await started(workflow_type, {"user_cluster": name, **TAKE_OVER}))
-        assert (result.outcome, UNKNOWN_PHASE in result.reason) == ("refused", True), result.reason
+        assert (result.outcome, NEWER_FORMAT in result.reason) == ("refused", True), result.reason
     janitor = await started("RestoreInterruptedReplacement", {"user_cluster": name, **TAKE_OVER})
     (found,) = (await asyncio.wait_for(janitor.result(), WITHIN))["records"]
-    assert (found["verdict"], UNKNOWN_PHASE in found["reason"]) == ("unreadable", True), found
+    assert (found["verdict"], NEWER_FORMAT in found["reason"]) == ("unreadable", True), found
     assert await product.kube.get("configmaps", record, name) == patched
     await product.kube.patch("configmaps", record, {"data": known}, name)
     assert await objects_of(product, name) == before

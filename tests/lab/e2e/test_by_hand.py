@@ -24,6 +24,7 @@ from replace_etcd.models.record import BY_HAND, Record
 from replace_etcd.models.result import ReplacementResult
 from replace_etcd.settings import Settings
 from replace_etcd.steps.toolbox import TemporalIdentity, Toolbox
+from replace_etcd.stored import record_from
 from replace_etcd.temporal import service
 from tests.support.backends.lab import lab_backend
 from tests.support.clients.binaries import beside_python
@@ -130,7 +131,7 @@ async def _until(reached: asyncio.Event, handle: WorkflowHandle[Any, Replacement
 async def record_of(product: ProductHarness) -> Record:
     config_map = await product.cluster.get(CONFIG_MAP, SETTINGS.record, NAMESPACE)
     assert config_map is not None
-    return Record.from_data(config_map["data"])
+    return record_from(config_map["data"])
 
 
 async def instructions_of(product: ProductHarness) -> str:

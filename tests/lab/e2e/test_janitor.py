@@ -18,6 +18,7 @@ from replace_etcd.kubernetes.cluster import CONFIG_MAP, NODE
 from replace_etcd.models.janitor import JanitorAction, Restored, RestoreResult
 from replace_etcd.models.record import Record
 from replace_etcd.models.result import Outcome, ReplacementResult
+from replace_etcd.stored import record_from
 from replace_etcd.temporal.service import ensure_schedule
 from tests.support.backends.lab import lab_backend
 from tests.support.product import (
@@ -106,7 +107,7 @@ async def by_the_schedule(client: Client, run: Run) -> Restored:
 async def the_record(product: ProductHarness) -> Record:
     config_map = await product.cluster.get(CONFIG_MAP, "kube-etcd-replacement", NAMESPACE)
     assert config_map is not None
-    return Record.from_data(config_map["data"])
+    return record_from(config_map["data"])
 
 
 async def is_mid_way(product: ProductHarness) -> bool:

@@ -36,7 +36,6 @@ from replace_etcd.models.errors import (
     SnapshotDamaged,
     SnapshotRefused,
 )
-from replace_etcd.models.record import Record
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.result import Snapshot
 from replace_etcd.models.steps import SnapshotInput, SnapshotTaken, StepInput
@@ -44,6 +43,7 @@ from replace_etcd.settings import Settings
 from replace_etcd.snapshot import transfer
 from replace_etcd.snapshot.in_pod import LIMITED
 from replace_etcd.steps.toolbox import Toolbox
+from replace_etcd.stored import record_from
 from tests.support.activity_harness import IDENTITY, ActivityHarness
 from tests.support.backends.kept_lab import KEEPER
 from tests.support.product import NAMESPACE
@@ -357,7 +357,7 @@ class TestOnOneLab:
         async def another_takes_the_record() -> None:
             config_map = await prepared.cluster.get(CONFIG_MAP, "kube-etcd-replacement", NAMESPACE)
             assert config_map is not None
-            record = Record.from_data(config_map["data"])
+            record = record_from(config_map["data"])
             taken = record.model_copy(update={"attempt": "another", "until": datetime.now(UTC)})
             await prepared.cluster.replace(CONFIG_MAP, config_map | {"data": taken.to_data()})
 

@@ -16,7 +16,7 @@ from lab.fixture.names import DISRUPTION_BUDGET, REPLICAS, STATEFUL_SET
 from lab.judge import Sighting
 from lab.kube_client import ApiError, Json, KubeClient
 from lab.models import Evidence, Member
-from replace_etcd.models.record import Record
+from replace_etcd.stored import record_from
 from tests.support.faults.judge import ClusterState, Listed, Pod
 from tests.support.faults.run_context import Place, RunContext
 from tests.support.faults.user_cluster import OWN, RECORD, UTILITY, flag_in, is_ready, reason_in
@@ -117,7 +117,7 @@ class Watcher:
     def _take(self, kind: str, item: Json) -> None:
         if item["metadata"]["name"] != RECORD or kind == "DELETED":
             return
-        record = Record.from_data(item["data"])
+        record = record_from(item["data"])
         entry = Entry(
             uid=item["metadata"]["uid"],
             chain=record.first_run_id,

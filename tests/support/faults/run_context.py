@@ -19,6 +19,7 @@ from lab.fixture.names import NAMESPACE, NODES, REPLICAS
 from lab.options import LabOptions
 from replace_etcd.models.record import Record
 from replace_etcd.models.request import ReplacementRequest
+from replace_etcd.stored import record_from
 from tests.support.backends import Backend
 from tests.support.backends.lab import proxied_lab_backend
 from tests.support.faults.killer import Mortal
@@ -139,7 +140,7 @@ class RunContext:
     async def record(self) -> Record | None:
         """Read the record; None if there is none."""
         found = await self.kube.find("configmaps", RECORD, self.place.namespace)
-        return Record.from_data(found["data"]) if found else None
+        return record_from(found["data"]) if found else None
 
 
 @asynccontextmanager

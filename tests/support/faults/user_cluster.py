@@ -17,7 +17,7 @@ from lab.kube_client import Json, KubeClient
 from lab.nodes.node_object import node as node_object
 from lab.nodes.node_object import status as node_status
 from replace_etcd.kubernetes.placement.storage import trial_claim_name
-from replace_etcd.models.record import Record
+from replace_etcd.stored import record_from
 from tests.support.faults.judge import ClusterState, Listed, Pod
 
 OWN = "replace-etcd/"
@@ -228,7 +228,7 @@ def reason_in(record: Json | None) -> str | None:
     """Return the reason in the record's ConfigMap; None if there is no record."""
     if record is None:
         return None
-    return Record.from_data(record["data"]).reason
+    return record_from(record["data"]).reason
 
 
 def _marks(obj: Json) -> list[str]:

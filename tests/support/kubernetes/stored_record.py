@@ -9,13 +9,14 @@ from replace_etcd.kubernetes.edits.cordon import NODE_LOCK
 from replace_etcd.kubernetes.objects import Object
 from replace_etcd.models.errors import Conflict
 from replace_etcd.models.record import Record
+from replace_etcd.stored import record_from
 from tests.support.activity_harness import SETTINGS, ActivityHarness
 
 
 async def read(harness: ActivityHarness) -> tuple[Object, Record]:
     config_map = await harness.cluster.get(CONFIG_MAP, SETTINGS.record, harness.target.user_cluster)
     assert config_map is not None
-    return config_map, Record.from_data(config_map["data"])
+    return config_map, record_from(config_map["data"])
 
 
 async def write(harness: ActivityHarness, **changes: object) -> None:

@@ -137,7 +137,9 @@ class Recoveries:
                     )
                     if repair := stored["recovery"].get("repair"):
                         action = "suspension" if repair["suspended"] else "repair"
-                    name = " ".join(filter(None, (action, stored["phase"], stored["outcome"])))
+                    name = " ".join(
+                        filter(None, (action, stored["phase"].partition(" ")[0], stored["outcome"]))
+                    )
                     if name not in self.moments:
                         self.moments[name] = {"objects": await marked_objects(admin)}
                     self.moments[name]["record"] = config_map["data"]

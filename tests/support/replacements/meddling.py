@@ -19,6 +19,7 @@ from replace_etcd.kubernetes.objects import Object
 from replace_etcd.kubernetes.shapes.config_maps import names_in
 from replace_etcd.models.record import Record
 from replace_etcd.models.result import Progress, ReplacementResult
+from replace_etcd.stored import record_from
 from tests.support.kubernetes.readiness import is_ready
 from tests.support.product import NAMESPACE, ProductHarness, replaced
 from tests.support.replacements.afterwards import BLOCKING
@@ -145,7 +146,7 @@ async def record_of(product: ProductHarness) -> Record:
     """Read the record."""
     found = await product.cluster.get(CONFIG_MAP, RECORD, NAMESPACE)
     assert found is not None
-    return Record.from_data(found["data"])
+    return record_from(found["data"])
 
 
 async def asked(product: ProductHarness, handle: Handle) -> Progress:

@@ -22,11 +22,9 @@ from replace_etcd.cli import app
 from replace_etcd.models.audit import AuditEvent
 from replace_etcd.models.discovery import Discovery
 from replace_etcd.models.doctor import DoctorReport
-from replace_etcd.models.errors import UnknownRecord
 from replace_etcd.models.failed_replicas import FailedReplicasResult
 from replace_etcd.models.janitor import RestoreResult
 from replace_etcd.models.phase import Phase
-from replace_etcd.models.record import RECORD, Record
 from replace_etcd.models.recovery import RecoveryRequest
 from replace_etcd.models.result import Progress, ReplacementResult
 from replace_etcd.models.steps import PreflightResult, RunReference
@@ -136,21 +134,6 @@ def test_input_and_malformed_data_are_still_rejected():
         RecoveryRequest.model_validate({"user_cluster": "uc", "action": "compact"})
     with pytest.raises(ValidationError, match="steps"):
         ReplacementResult.model_validate(RESULT | {"steps": "none"})
-    for malformed in ("{", "{}", "[]"):
-        with pytest.raises(ValidationError):
-            Record.from_data({RECORD: malformed})
-
-
-def test_record_with_an_unknown_value_can_be_shown_but_not_used():
-    stored = json.loads(recovery_record(Phase.SWITCHING).to_data()[RECORD])
-    data = {
-        RECORD: json.dumps(stored | {"phase": "compacting", "recovery": RECOVERY | {"action": "compact"}})
-    }
-    assert Record.to_show(data).phase == "compacting"
-    with pytest.raises(
-        UnknownRecord, match="has the phase `compacting` and the action `compact`, which this"
-    ):
-        Record.from_data(data)
 
 
 @pytest.fixture

@@ -17,11 +17,12 @@ from replace_etcd.membership import failed_pod_stop
 from replace_etcd.models import changed
 from replace_etcd.models.errors import NotYet, PreconditionFailed
 from replace_etcd.models.phase import Phase
-from replace_etcd.models.record import EvictedPod, Record, StopEffect
+from replace_etcd.models.record import EvictedPod, StopEffect
 from replace_etcd.models.result import achieved_by_rollback
 from replace_etcd.models.steps import DataCompared
 from replace_etcd.recovery.restore.only_copy import JudgedVolume
 from replace_etcd.settings import Settings
+from replace_etcd.stored import record_from
 from tests.unit.wiring.memory_cluster import NOW
 from tests.unit.wiring.situations.cluster import ETCD, HEALTHY, LAST, REPLICA, held, new_pod, template
 from tests.unit.wiring.situations.replacement import (
@@ -78,7 +79,7 @@ def is_stopped(world):
 
 
 def record_in(world):
-    return Record.from_data(world.cluster.objects[CONFIG_MAP.kind, Settings().record]["data"])
+    return record_from(world.cluster.objects[CONFIG_MAP.kind, Settings().record]["data"])
 
 
 @pytest.fixture

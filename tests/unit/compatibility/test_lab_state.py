@@ -11,7 +11,8 @@ from replace_etcd.kubernetes.edits.stopped_pod import has_finalizer
 from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.kubernetes.pods.kept_data import HISTORY
 from replace_etcd.kubernetes.pods.wipe import old_data_on_volume
-from replace_etcd.models.record import RECORD, Record
+from replace_etcd.models.record import RECORD
+from replace_etcd.stored import record_from
 from tests.support.releases.kept import STATE, releases_with, stored_by
 from tests.support.releases.names import changes
 
@@ -52,7 +53,7 @@ def test_each_record_keeps_its_optional_fields(moments):
     pins = set()
     for name, stored in moments.items():
         released = json.loads(stored["record"][RECORD])
-        now = json.loads(Record.from_data(stored["record"]).to_data()[RECORD])
+        now = json.loads(record_from(stored["record"]).model_dump_json())
         assert [*changes(released, now, name, values=True)] == []
         pins.update(released["pins"] or ())
     assert OPTIONAL_PINS - pins == set()
@@ -80,7 +81,7 @@ def last_moment(release, scenario):
 @each_release_in_place
 def test_history_that_a_replacement_has_kept_is_found_under_its_name(release):
     moment = last_moment(release, "only_copy")
-    target = Record.from_data(moment["record"]).target
+    target = record_from(moment["record"]).target
     directory, _, volume = old_data_on_volume(target, HISTORY).partition(" on ")
     assert target.in_place
     assert [path for path in moment["files"] if path.endswith(f"/{volume}/{directory}/member/snap/db")]

@@ -18,11 +18,12 @@ from replace_etcd.kubernetes.objects import ArgoApplication, ConfigMap, Stateful
 from replace_etcd.kubernetes.pods.utility_pod import DATA
 from replace_etcd.kubernetes.shapes.template_edits import applied
 from replace_etcd.models.plan import Plan
-from replace_etcd.models.record import RECORD, Record
+from replace_etcd.models.record import RECORD
 from replace_etcd.record.unfinished_recovery import unfinished_recovery
 from replace_etcd.recovery.planned_template import is_as_planned
 from replace_etcd.recovery.volumes.volume import MemberVolume
 from replace_etcd.settings import Settings
+from replace_etcd.stored import record_from
 from tests.support.gitops.argo_cd import OWN, PARENT, POLICY
 from tests.support.releases.kept import histories_of, releases_with, result_of, stored_by
 from tests.support.releases.names import changes
@@ -53,7 +54,7 @@ def stored(files):
 def test_each_record_keeps_its_values(stored):
     assert PHASES - stored["moments"].keys() == set()
     for name, moment in (each for scenario in stored["moments"].maps for each in scenario.items()):
-        now = Record.from_data(moment["record"]).to_data()[RECORD]
+        now = record_from(moment["record"]).model_dump_json()
         assert [*changes(json.loads(moment["record"][RECORD]), json.loads(now), name, values=True)] == []
 
 
@@ -72,7 +73,7 @@ def stored_in(release, scenario):
 
 
 def target_in(scenario, moment):
-    return Record.from_data(scenario["moments"][moment]["record"]).recovery
+    return record_from(scenario["moments"][moment]["record"]).recovery
 
 
 @since_0_7
@@ -123,15 +124,15 @@ async def test_half_switched_etcd_is_recognised_by_its_record_or_its_annotation(
 async def test_record_of_a_newer_release_holds_the_etcd_without_an_annotation(stored):
     released = json.loads(stored["moments"]["addition adding_members"]["record"][RECORD])
     etcd = {"metadata": {"namespace": "user-cluster-1", "name": "kube-etcd"}}
-    found = await recovery_of(etcd, {RECORD: json.dumps(released | {"furthest": "compacting"})})
-    assert ("`compacting`" in found.evidence, found.remedy.commands) == (True, [])
+    found = await recovery_of(etcd, {RECORD: json.dumps(released | {"format": 3})})
+    assert ("format 3" in found.evidence, found.remedy.commands) == (True, [])
 
 
 class Volume:
     """One member's volume with the files that the release has left. Each file contains its original path."""
 
     def __init__(self, stored, layout, moment, pod, folder):
-        target = Record.from_data(stored["moments"][moment]["record"]).recovery
+        target = record_from(stored["moments"][moment]["record"]).recovery
         (root,) = {
             name.partition("/.replace-etcd")[0]
             for name in stored["volumes"][layout]

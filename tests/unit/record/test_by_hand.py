@@ -9,10 +9,11 @@ import pytest
 from replace_etcd.models.data_volume import EmptyDir
 from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.phase import BEFORE_THE_REMOVAL, PAST_THE_REMOVAL, Phase
-from replace_etcd.models.record import TAKEN_BY_HAND, Record
+from replace_etcd.models.record import TAKEN_BY_HAND
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.record.by_hand import instructions
 from replace_etcd.settings import Settings
+from replace_etcd.stored import record_from
 from tests.support.doubles.records import record
 from tests.support.scripted.script import TARGET
 
@@ -126,5 +127,5 @@ def test_record_without_a_target_keeps_the_text_of_its_release() -> None:
 def test_record_keeps_the_name_of_the_person_who_took_it_over() -> None:
     taken = record(taken_by_hand="ann")
     assert taken.to_data()[TAKEN_BY_HAND] == "ann"
-    assert Record.from_data(taken.to_data()) == taken
+    assert record_from(taken.to_data()) == taken
     assert TAKEN_BY_HAND not in record().to_data()

@@ -13,12 +13,12 @@ from replace_etcd.models.data_volume import ClaimedVolume
 from replace_etcd.models.errors import PreconditionFailed
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Member
-from replace_etcd.models.record import Record
 from replace_etcd.models.recovery import Addition, RecoveryMember, RecoveryTarget
 from replace_etcd.models.recovery_steps import RecoveryInput
 from replace_etcd.models.steps import Fence
 from replace_etcd.record.config_map import new_record
 from replace_etcd.recovery.members import operations as departed
+from replace_etcd.stored import record_from
 from tests.support.etcd.scripted_etcd import ScriptedEtcd
 
 POD, URL = "etcd-1", "http://etcd-1.etcd:2380"
@@ -53,7 +53,7 @@ class Recovery:
         tools = ScriptedEtcd().tools()
         self.steps = recovery_departed.RecoveryLearnerActivities(tools)
         self.steps._put_old_data_back = self.put_old_data_back = AsyncMock()
-        self.record = Record.from_data(new_record(tools, INPUT)["data"])
+        self.record = record_from(new_record(tools, INPUT)["data"])
         self.members, self.loses_answer = [], False
 
     @asynccontextmanager
@@ -61,7 +61,7 @@ class Recovery:
         yield self
 
     async def write_down(self, **fields):
-        self.record = Record.from_data(self.record.model_copy(update=fields).to_data())
+        self.record = record_from(self.record.model_copy(update=fields).to_data())
 
     async def ask_voters(self, *_):
         return departed.Voters(TARGET, "etcd-0", SimpleNamespace(), self.members)

@@ -26,7 +26,7 @@ from replace_etcd.kubernetes.cluster import CONFIG_MAP, POD
 from replace_etcd.kubernetes.objects import Resource
 from replace_etcd.membership.refusals import Refusals
 from replace_etcd.models.errors import ReplacementError
-from replace_etcd.models.record import TAKEN_BY_HAND, Record
+from replace_etcd.models.record import TAKEN_BY_HAND
 from replace_etcd.models.recovery import RecoveryRequest, RecoveryTarget
 from replace_etcd.models.steps import Fence
 from replace_etcd.models.target import ReplacementTarget
@@ -36,6 +36,7 @@ from replace_etcd.recovery import for_recovery
 from replace_etcd.recovery.volumes.volume import MemberVolume
 from replace_etcd.settings import Settings
 from replace_etcd.steps.toolbox import TemporalIdentity, Toolbox
+from replace_etcd.stored import record_from
 from replace_etcd.temporal.runs import Chain
 from tests.support.activity_harness import ScriptedRuns
 from tests.support.scripted.declared import ACTIVITIES, DECLARED, UNDONE_BY
@@ -206,7 +207,7 @@ class World:
             tools = for_recovery(tools) if isinstance(self.target, RecoveryTarget) else tools
             before = Named("", target=self.target, fence=fence.model_copy(update={"generation": 4}))
             manifest = new_record(tools, before)
-            record = Record.from_data(manifest.data).model_copy(update=self.record)
+            record = record_from(manifest.data).model_copy(update=self.record)
             by_hand = {TAKEN_BY_HAND: record.taken_by_hand} if record.taken_by_hand else {}
             self.cluster.put(CONFIG_MAP, manifest.json | {"data": record_data(tools, record) | by_hand})
 
@@ -228,7 +229,7 @@ class World:
     def _note_request(self, verb, kind, before, after, **options):
         name = (after or before)["metadata"]["name"]
         if kind is CONFIG_MAP and name.startswith(Settings().record) and before and after:
-            self._note_record(Record.from_data(before["data"]), Record.from_data(after["data"]))
+            self._note_record(record_from(before["data"]), record_from(after["data"]))
             return
         shown = {key: value for key, value in options.items() if value is not None}
         if verb == "patch":

@@ -5,7 +5,7 @@ import re
 
 from lab.fixture.names import CONTAINER, NAMESPACE, REPLICAS, SERVICE, STATEFUL_SET, claim_of
 from replace_etcd.kubernetes.objects import Pod
-from replace_etcd.models.record import Record
+from replace_etcd.stored import record_from
 from tests.lab.matrix.recovery.judge import SURVIVOR, Observed
 from tests.support.product import until
 from tests.support.recoveries.members_left import leave, listed
@@ -120,7 +120,7 @@ class LabCluster:
 
     async def record(self):
         found = await self._kube.find("configmaps", RECORD, NAMESPACE)
-        return found and Record.from_data(found["data"])
+        return found and record_from(found["data"])
 
     async def observe(self):
         pods = [

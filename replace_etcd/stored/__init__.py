@@ -1,0 +1,13 @@
+"""The doors through which stored data is read. Behind them, the product knows only the present shape of each model.
+
+Only this package names releases. It upgrades data while reading it, and never writes: audit rows are hashed, and
+Temporal's histories cannot be changed. No I/O.
+
+`shapes.py` lists the upgrade of each model, and finds the models in a document.
+"""
+
+from replace_etcd.stored.events import upgraded_event
+from replace_etcd.stored.records import record_from
+from replace_etcd.stored.shapes import read, type_of
+
+__all__ = ["read", "record_from", "type_of", "upgraded_event"]

@@ -1,0 +1,28 @@
+"""Upgrades an audit event, whether it comes from the database or from an imported history."""
+
+from typing import Any
+
+from replace_etcd.models import changed
+from replace_etcd.models.audit import AuditEvent, EventKind
+from replace_etcd.models.etcd_diagnosis import EtcdDiagnosis
+from replace_etcd.models.janitor import Restored
+from replace_etcd.models.plan import Check, Plan
+from replace_etcd.models.recovery import RecoveryTarget
+from replace_etcd.models.result import ReplacementResult, Step
+from replace_etcd.models.situation import Situation
+from replace_etcd.stored.shapes import upgraded, with_upgraded_fields
+
+DATA: dict[str, Any] = {"plan": Plan, "situation": Situation, "result": ReplacementResult, "found": Restored}
+"""The models in the data of an event."""
+EVIDENCE: dict[str, Any] = {"target": RecoveryTarget, "diagnosis": EtcdDiagnosis, "checks": list[Check]}
+"""The models that are read from the evidence of a step."""
+
+
+def upgraded_event(event: AuditEvent) -> AuditEvent:
+    """Return the event with its data in the present shape."""
+    if event.kind is not EventKind.STEP:
+        return changed(event, data=with_upgraded_fields(DATA, event.data))
+    step = upgraded(Step, event.data)
+    if evidence := step.get("evidence"):
+        step["evidence"] = with_upgraded_fields(EVIDENCE, evidence)
+    return changed(event, data=step)

@@ -1,0 +1,58 @@
+"""Finds the models in stored JSON by their annotations, and gives each model its present shape."""
+
+from collections.abc import Callable
+from functools import cache, partial
+from typing import Annotated, Any, TypeVar, cast, get_args, get_origin
+
+from pydantic import BaseModel, BeforeValidator
+
+M = TypeVar("M", bound=BaseModel)
+Upgrade = Callable[[dict[str, Any]], dict[str, Any]]
+"""Takes a model's JSON of any release, and returns the present shape. It does not change its argument."""
+
+UPGRADES: list[tuple[type[BaseModel], Upgrade]] = []
+"""Each upgrade also applies to the subclasses of its model, and runs before the upgrades of the model's fields."""
+
+
+def read(model: type[M], data: Any) -> M:
+    """Read the JSON that any release has stored for this model."""
+    return model.model_validate(upgraded(model, data))
+
+
+@cache
+def type_of(model: type[M]) -> type[M]:
+    """Return a `result_type` with which Temporal's client reads the result that any release has stored."""
+    return cast("type[M]", Annotated[model, BeforeValidator(partial(upgraded, model))])
+
+
+def upgraded(annotation: Any, value: Any) -> Any:
+    """Return JSON of this type in its present shape. Malformed JSON stays as it is, for the model to reject."""
+    origin, arguments = get_origin(annotation), get_args(annotation)
+    if origin is list:
+        return [upgraded(arguments[0], each) for each in value] if isinstance(value, list) else value
+    if not isinstance(value, dict | list):
+        return value
+    if origin is dict and isinstance(value, dict):
+        return {key: upgraded(arguments[1], each) for key, each in value.items()}
+    if origin is not None:  # a union, or an annotated type
+        for choice in arguments[:1] if origin is Annotated else arguments:
+            value = upgraded(choice, value)
+        return value
+    if not (isinstance(value, dict) and isinstance(annotation, type) and issubclass(annotation, BaseModel)):
+        return value
+    for model, upgrade in UPGRADES:
+        if issubclass(annotation, model):
+            value = upgrade(value)
+    return with_upgraded_fields(_fields_of(annotation), value)
+
+
+def with_upgraded_fields(annotations: dict[str, Any], data: dict[str, Any]) -> dict[str, Any]:
+    """Upgrade each value whose key has an annotation, and keep the other values."""
+    return {
+        key: upgraded(annotations[key], each) if key in annotations else each for key, each in data.items()
+    }
+
+
+@cache
+def _fields_of(model: type[BaseModel]) -> dict[str, Any]:
+    return {field.alias or name: field.annotation for name, field in model.model_fields.items()}
