@@ -74,9 +74,6 @@ class InPlaceActivities(Activities):
             await publish_all_pods(self._tools, attempt, target)
             if target.is_removed:
                 removal.volume_must_have_no_member(await self._survivors.members(target), target)
-                # With `has_one_pod`, the learner Pod also does the wipe, so it stays and keeps its room on the node.
-                if not target.has_one_pod:
-                    await self._learner(attempt, target).delete()
             else:
                 seconds = await seconds_to_watch(self._tools, input, began=began)
                 await gather(

@@ -55,9 +55,6 @@ class Runbook:
     """The vendor's runbook: edit the StatefulSet, cordon the node, evict the pod, and restore all that afterwards."""
 
     name = Procedure.RUNBOOK
-    has_to_be_chosen = False
-    """True if releases up to 0.4.0 never planned this procedure for a fleet. A child whose plan is not the approved
-    plan then plans again, without a choice of the procedure."""
     uses_template = True
     """Whether the new member first starts from the pod template, whose flag and update strategy need a watchdog."""
     cordons_node = True
@@ -131,7 +128,6 @@ class InPlace:
     """Keep the failed pod stopped, and run a learner beside it: no node, StatefulSet, ConfigMap or budget changes."""
 
     name = Procedure.IN_PLACE
-    has_to_be_chosen = True
     uses_template = False
     cordons_node = False
     keeps_pod_stopped = True

@@ -290,10 +290,6 @@ class ProcedurePart(Message):
     other_members: IfSet[list[OtherMember]] = []
     has_start_scripts: IfSet[bool] = False
     """Whether the image has start scripts that change members, which the learner Pod skips."""
-    member_labels: IfSet[dict[str, str]] = {}
-    """The labels of etcd's pods, for the utility Pod of a run that release 0.4.0 began. In `Plan.for_steps`."""
-    learner_pod_comes_first: IfSet[bool] = False
-    """Whether the learner Pod may start before the removal. Code uses `has_one_pod` instead. In `Plan.for_steps`."""
     revisions: IfSet[dict[str, str]] = {}
     """By pod, the StatefulSet's revision that each survivor runs. In `Plan.for_steps`."""
     shares_node: IfSet[bool] = False
@@ -334,7 +330,7 @@ class ReplacementTarget(
     @property
     def has_one_pod(self) -> bool:
         """Whether the learner Pod does the utility Pod's work. It cannot start on a volume that the member leaves."""
-        return self.learner_pod_comes_first and not self.volume_to_leave
+        return self.procedure.runs_learner_pod and not self.volume_to_leave
 
     @property
     def can_have_old_data(self) -> bool:

@@ -171,11 +171,9 @@ def _for_steps(target: ReplacementTarget) -> dict[str, Any]:
         "resources",
         "database_bytes",
         "pod_labels",
-        "member_labels",
         "revisions",
-        "learner_pod_comes_first",
         "shares_node",
         "trial_claim",
+        "security_contexts",
     }
-    # With an image other than the vendor's, the approvals of release 0.2.0 include the security contexts.
-    return target.model_dump(include=names if target.utility_image else {*names, "security_contexts"})
+    return target.model_dump(include=names)

@@ -67,7 +67,7 @@ def owner_of_trial(claim: str, claim_uid: str, node: str, node_uid: str) -> Obje
 def trial_pod(target: ReplacementTarget, settings: Settings) -> Pod:
     """Return the manifest of the trial Pod, with the utility Pod's node, image, user and, if possible, volume."""
     owner = owner_of_trial(target.claim, target.claim_uid, target.node, target.node_uid)
-    utility = utility_pod(target.model_copy(update={"member_labels": {}}), settings, RUN, 0)
+    utility = utility_pod(target, settings, RUN, 0)
     (container,) = utility.containers
     volume = utility.volumes[0].json if can_mount_volume(target) else {"name": "data", "emptyDir": {}}
     spec = utility.spec | {

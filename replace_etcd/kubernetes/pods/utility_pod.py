@@ -127,8 +127,6 @@ def utility_pod(
         **common_pod_fields(target),
     }
     labels = labels_of_run(run, generation)
-    if takes_place_of_member(target):  # bypass the scheduler: the stopped pod may repel these labels
-        spec["nodeName"], labels = target.node, target.member_labels | labels
     return pod_manifest(utility_pod_name(target, settings), target, settings, spec, labels=labels)
 
 
@@ -150,11 +148,6 @@ def has_source(volume: Volume, source: Object) -> bool:
         for kind, fields in source.items()
         for key, value in fields.items()
     )
-
-
-def takes_place_of_member(target: ReplacementTarget) -> bool:
-    """Whether the utility Pod runs only while the member's pod is kept stopped, and so can have that pod's labels."""
-    return bool(target.member_labels) and not target.volume_to_leave
 
 
 def pod_manifest(name: str, target: Target, settings: Settings, spec: Object, **metadata: Any) -> Pod:

@@ -55,12 +55,7 @@ def trial_claim(own: Claim, target: ReplacementTarget, settings: Settings) -> Cl
 
 def on_trial_claim(target: ReplacementTarget) -> ReplacementTarget:
     """Return the target as if its data were on the trial's claim."""
-    update = {
-        "claim": target.trial_claim,
-        "volume_to_leave": "",
-        "member_labels": {},
-        "keeps_old_data": False,
-    }
+    update = {"claim": target.trial_claim, "volume_to_leave": "", "keeps_old_data": False}
     return target.model_copy(update=update)
 
 

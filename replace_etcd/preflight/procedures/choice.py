@@ -10,7 +10,6 @@ from replace_etcd.kubernetes.shapes.data_directory import locate_data
 from replace_etcd.kubernetes.shapes.hosted_etcd import why_not_in_place
 from replace_etcd.models.data_volume import HostPath
 from replace_etcd.models.plan import PROCEDURE, Check
-from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.request import Procedure
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.observation.permissions import InPlaceLimits
@@ -32,18 +31,13 @@ def procedure_of(target: ReplacementTarget) -> PlannedProcedure:
 
 
 def choose_by_manifest(
-    manifest: Manifest, product: Product, wanted: Procedure | None, unfinished: Unfinished
+    manifest: Manifest, product: Product, wanted: Procedure, unfinished: Unfinished
 ) -> Judged[PlannedProcedure] | None:
     """Choose the procedure, or return None if `choose_by_limits` has to decide. A refusal's value is the runbook.
 
-    `wanted` is None for a workflow of release 0.3.0 or older, which knows only the runbook. A manifest without pods,
-    as in a survey, is decided here.
+    A manifest without pods, as in a survey, is decided here.
     """
     begun = _begun(manifest, unfinished)
-    if wanted is None:
-        evidence = "the unfinished replacement is in place, which this workflow's release cannot continue"
-        refusal = Check.refuse(PROCEDURE, evidence, Remedy.of("upgrade the workers").then_start_again())
-        return Judged(PlannedRunbook(product), [refusal] if begun is PlannedInPlace else [])
     if begun:
         why = "the unfinished replacement has begun so"
         return _chosen(
@@ -60,7 +54,7 @@ def choose_by_manifest(
 
 
 def choose_by_limits(
-    manifest: Manifest, product: Product, wanted: Procedure | None, limits: InPlaceLimits
+    manifest: Manifest, product: Product, wanted: Procedure, limits: InPlaceLimits
 ) -> Judged[PlannedProcedure]:
     """Choose the procedure in place, unless the permissions, the Service or the nodes rule it out."""
     obstacle = ""
@@ -85,7 +79,7 @@ def _begun(manifest: Manifest, unfinished: Unfinished) -> type[PlannedProcedure]
 
 
 def _in_place_unless(
-    obstacle: str, manifest: Manifest, product: Product, wanted: Procedure | None
+    obstacle: str, manifest: Manifest, product: Product, wanted: Procedure
 ) -> Judged[PlannedProcedure]:
     is_default = wanted is Procedure.AUTO
     if not obstacle:

@@ -163,8 +163,6 @@ class PlannedInPlace(PlannedProcedure):
         survivors = manifest.pods_of(replaced.survivors)
         return {
             "in_place": True,
-            "member_labels": manifest.stateful_set.template.labels,
-            "learner_pod_comes_first": True,
             "revisions": {name: pod.revision or "" for name, pod in survivors.items()},
         }
 

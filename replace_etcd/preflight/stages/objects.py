@@ -204,7 +204,7 @@ async def _examine_healers(
         return []
     healers = await read_healers(attempt.tools, manifest.stateful_set)
     refusals = refuse_active(healers, DANGER)
-    if refusals or attempt.request.procedure is Procedure.RUNBOOK:
+    if refusals or attempt.request.wanted_procedure is Procedure.RUNBOOK:
         return refusals
     return check_empty_dirs(manifest, healers)
 
@@ -242,7 +242,7 @@ async def _with_options(tools: Toolbox, manifest: Manifest, unfinished: Unfinish
 async def _choose_procedure(
     attempt: PreflightAttempt, manifest: Manifest, product: Product, unfinished: Unfinished
 ) -> Judged[PlannedProcedure]:
-    wanted = attempt.request.procedure
+    wanted = attempt.request.wanted_procedure
     if chosen := choice.choose_by_manifest(manifest, product, wanted, unfinished):
         return chosen
     to_keep_pods_stopped = pod_volume_rights(attempt.namespace)
@@ -283,8 +283,7 @@ async def _with_budget_and_needs(attempt: PreflightAttempt, found: ExaminedObjec
             attempt.tools, found.manifest, found.procedure, found.unfinished
         )
         checks += verdicts
-        if attempt.request.procedure:
-            needs = PodNeeds(*await read_pod_needs(attempt.tools, found.manifest.objects))
+        needs = PodNeeds(*await read_pod_needs(attempt.tools, found.manifest.objects))
     except ReplacementError as error:
         return replace(
             found, checks=[*checks, attempt.refusal_for(NAME, error)], budget=budget, is_fatal=True

@@ -43,7 +43,7 @@ async def admit_own_pods(
     def is_excused(refusal: str) -> bool:
         return procedure.excuses_refusal(refusal, failed_pod)
 
-    for arrangement in (PREFERRED, LAST) if target.learner_pod_comes_first else (PREFERRED,):
+    for arrangement in (PREFERRED, LAST) if target.procedure.runs_learner_pod else (PREFERRED,):
         pods = partial(_pods_of_run, attempt.settings, manifest, arrangement, joins_only=joins_only)
         seen = list[Pod]()
         admitted, refusal = await with_smallest_resources(
@@ -102,7 +102,7 @@ def _pods_of_run(
 ) -> list[Pod]:
     """Return the manifests of the Pods that the steps create. The preflight's optional trial Pod is not included."""
     pods = []
-    if target.learner_pod_comes_first:  # on a new volume, that Pod starts only after the removal
+    if target.procedure.runs_learner_pod:  # on a new volume, that Pod starts only after the removal
         own = new_pod(manifest.stateful_set, target.replica)
         stopped = manifest.pods[target.replica].with_fields({"status": {"phase": "Failed"}})
         on_own_claim = target.model_copy(update={"volume_to_leave": ""})

@@ -23,7 +23,7 @@ STEPS = [
 @pytest.fixture
 def in_place(scripted):
     target = TARGET.model_copy(update={"in_place": True})
-    plan = PLAN.model_copy(update={"target": target, "for_steps": {"learner_pod_comes_first": True}})
+    plan = PLAN.model_copy(update={"target": target})
     scripted.script.answers["preflight"] = PreflightResult(plan=plan)
     return scripted
 

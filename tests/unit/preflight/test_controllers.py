@@ -49,7 +49,9 @@ def tools_for(*there: StatefulSet, may_list: bool = True, **settings: str) -> An
         return "v1.34.0"
 
     return SimpleNamespace(
-        cluster=SimpleNamespace(get=get, find=find, now=lambda: None, version=version),
+        cluster=SimpleNamespace(
+            get=get, find=find, now=lambda: None, version=version, permitted=AsyncMock(return_value=False)
+        ),
         settings=Settings.model_validate(settings),
     )
 

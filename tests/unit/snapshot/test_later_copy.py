@@ -7,7 +7,7 @@ from replace_etcd.kubernetes.pods.gate import GATE, SCRATCH_VOLUME
 from replace_etcd.snapshot.later_copy import why_pod_is_not_enough
 from tests.support.scripted.script import TARGET
 
-IN_PLACE = {"in_place": True, "learner_pod_comes_first": True}
+IN_PLACE = {"in_place": True}
 WITH_SNAPSHOT = {"name": SCRATCH_VOLUME, "mountPath": "/snapshot"}
 
 

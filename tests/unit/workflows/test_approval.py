@@ -6,6 +6,7 @@ from replace_etcd.models.failed_replicas import ApprovedPlan, digest
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Member
 from replace_etcd.models.request import Approval, NodeDown
+from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.runs.replacement_effects import digest_of_effects
 from tests.support.doubles.planning import resumed_with_silent
 from tests.support.doubles.records import record
@@ -30,18 +31,30 @@ DELETED = LOST.model_copy(update={"node_uid": "", "node_hostname": "", "node_lea
 )
 def test_what_an_approval_allows(approved, now, holds) -> None:  # type: ignore[no-untyped-def]
     assert approved.allows(now) is holds
-    together = Parent(
+
+
+@pytest.mark.parametrize(
+    ("now", "is_valid"),
+    [
+        (DELETED, True),
+        (DELETED.model_copy(update={"node": "another"}), False),
+        (LOST.model_copy(update={"node_lease": "2026-01-02T00:00:00Z"}), False),
+    ],
+    ids=["deleted", "another node", "has run again"],
+)
+def test_confirmation_of_a_parent_is_valid_while_the_node_stays_off(
+    now: ReplacementTarget, is_valid: bool
+) -> None:
+    parent = Parent(
         ApprovedPlan(
-            digest=digest(approved),
-            digest_without_node="" if approved.node_ready else digest_of_effects(approved),
+            digest=digest(LOST),
+            digest_without_node=digest_of_effects(LOST),
             approval=Approval(approver="ann"),
             node_down=NodeDown(by="ann", reason="no power"),
-            lost_lease=approved.node_lease,
+            lost_lease=LOST.node_lease,
         )
     )
-    assert together.has_approved(now) is holds
-    if holds:
-        assert together.take_node_down(now) is not None
+    assert (parent.take_node_down(now) is not None) is is_valid
 
 
 @pytest.mark.parametrize("is_lost", [True, False])

@@ -128,7 +128,7 @@ strict = put(
 removed, rejoined = members(*SURVIVORS), members(*SURVIVORS, NEW)
 pending = new_pod(node=None)
 utility = our_pod(UTILITY, "uid-utility")
-in_place = target(in_place=True, learner_pod_comes_first=True)
+in_place = target(in_place=True)
 resumed = fence(previous_run_ids=["earlier"])
 was_reset = both(fence(run_id="reset"), record(run_id="reset"))
 other_node = put(NODE, NODE_2, metadata={"uid": "uid-other"})

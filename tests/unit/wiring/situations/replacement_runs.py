@@ -88,7 +88,7 @@ def resumes(phase, **fields):
 
 
 REFUSES = PreflightResult(plan=REFUSING)
-in_place = target(in_place=True, learner_pod_comes_first=True, service_to_widen="kube-etcd")
+in_place = target(in_place=True, service_to_widen="kube-etcd")
 dead = target(node_ready=False, node_lease="then", volume_can_move=True)
 moves = both(
     request(new_volume=True), target(volume_to_leave="pv-1", trial_claim="next", utility_node="node-1")

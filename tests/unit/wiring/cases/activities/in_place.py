@@ -27,11 +27,7 @@ CASES = [
         in_place,
         also={
             "with a Service, and another member": [with_service, target(other_members=[OTHER])],
-            "the member is removed": [
-                target(is_removed=True, learner_pod_comes_first=False),
-                removed,
-                new_pod(),
-            ],
+            "the member is removed": [target(is_removed=True), removed, new_pod()],
             "an event says why": [answers(send_stop_event=None)],
         },
         refused={

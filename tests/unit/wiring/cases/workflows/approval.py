@@ -133,11 +133,6 @@ CASES = cases(
             request(require_approval=False),
             child_of(changed(TARGET, pod_uid="before")),
         ],
-        "a parent has it for the runbook": [
-            request(require_approval=False),
-            child_of(),
-            results(preflight=InTurn(plan_with(in_place=True), preflight)),
-        ],
         "a parent's is not verified": [
             request(require_approval=False),
             child_of(),

@@ -54,7 +54,7 @@ CASES = cases(
         "in place": [
             janitor(
                 Phase.DRAINING,
-                of=changed(TARGET, in_place=True, learner_pod_comes_first=True, trial_claim="next"),
+                of=changed(TARGET, in_place=True, trial_claim="next"),
             )
         ],
         "the rollback keeps the cordon": [
