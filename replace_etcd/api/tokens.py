@@ -18,7 +18,7 @@ from pathlib import Path
 
 import structlog
 
-from replace_etcd.runtime.text_file import NotText, encoding_of, read_bytes, read_text
+from replace_etcd.runtime.text_file import NotText, read_bytes, read_text
 
 PREFIX = "retcd_"  # lets scanners for leaked secrets recognise one
 NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._@-]{0,62}")
@@ -165,8 +165,7 @@ def _text_of(path: Path) -> tuple[str, str | None]:
     try:
         return read_text(path), None
     except NotText as error:
-        content = read_bytes(path)
-        return content.decode(encoding_of(content), errors="replace"), f"{path}: {error.strerror}"
+        return read_bytes(path).decode("utf-8-sig", errors="replace"), f"{path}: {error.strerror}"
 
 
 def add(path: Path, token: Token) -> None:

@@ -141,7 +141,7 @@ def _conda_settings() -> dict[str, object]:
     for name in ("/etc/conda/.condarc", "~/.config/conda/.condarc", "~/.condarc", os.environ.get("CONDARC")):
         if name and os.path.isfile(file := Path(name).expanduser()):
             try:
-                settings |= yaml.safe_load(file.read_text()) or {}
+                settings |= yaml.safe_load(file.read_bytes()) or {}
             except (OSError, yaml.YAMLError, TypeError, ValueError) as error:
                 raise ProgramUnavailable(f"{file} cannot be read: {_one_line(error)}") from error
     return settings

@@ -1,10 +1,9 @@
 """Reads a file that a flag or a setting names.
 
-A mistyped path may name a snapshot or a device, so each read has a size limit. Text is read as people save it: Notepad
-adds a byte-order mark, and PowerShell's `>` writes UTF-16.
+A mistyped path may name a snapshot or a device, so each read has a size limit. Text is UTF-8, with or without the
+byte-order mark that Notepad adds.
 """
 
-import codecs
 import errno
 import os
 from pathlib import Path
@@ -16,16 +15,9 @@ KUBECONFIG_LIMIT = 16 * MIB
 HISTORY_LIMIT = 256 * MIB
 """Temporal ends a history at 50 MB, and JSON makes it longer."""
 
-_MARKS = {
-    codecs.BOM_UTF32_LE: "utf-32",  # must come first, because it begins with UTF-16's mark
-    codecs.BOM_UTF32_BE: "utf-32",
-    codecs.BOM_UTF16_LE: "utf-16",
-    codecs.BOM_UTF16_BE: "utf-16",
-}
-
 
 class NotText(OSError):
-    """The file is not in an encoding that can be recognised."""
+    """The file is not text in UTF-8."""
 
 
 class TooLarge(OSError):
@@ -56,19 +48,14 @@ def read_bytes(path: Path, limit: int = USUAL_LIMIT) -> bytes:
     return content
 
 
-def encoding_of(content: bytes) -> str:
-    """The encoding that the byte-order mark names; without a mark, UTF-8."""
-    return next((name for mark, name in _MARKS.items() if content.startswith(mark)), "utf-8-sig")
-
-
 def read_text(path: Path, limit: int = USUAL_LIMIT) -> str:
     """Return the file's text with Unix line ends; raise `OSError` if the file cannot be read or decoded."""
     content = read_bytes(path, limit)
     try:
-        text = content.decode(encoding_of(content))
+        text = content.decode("utf-8-sig")
     except UnicodeDecodeError as error:
         line = content.count(b"\n", 0, error.start) + 1
         raise NotText(None, f"line {line} is not UTF-8; save the file as UTF-8", str(path)) from None
     if "\0" in text:
-        raise NotText(None, "it is binary, or UTF-16 without a byte-order mark; save it as UTF-8", str(path))
+        raise NotText(None, "it has NUL bytes, so it is not text in UTF-8; save the file as UTF-8", str(path))
     return text.replace("\r\n", "\n").replace("\r", "\n")

@@ -19,7 +19,7 @@ import yaml
 from replace_etcd.kubernetes.client.configuration import ConfigException as ConfigException  # noqa: PLC0414
 from replace_etcd.kubernetes.client.configuration import Overrides
 from replace_etcd.models.invalid import did_you_mean
-from replace_etcd.runtime.text_file import KUBECONFIG_LIMIT, read_text, why_unreadable
+from replace_etcd.runtime.text_file import KUBECONFIG_LIMIT, read_bytes, read_text, why_unreadable
 
 CHOOSE = "set --context or REPLACE_ETCD_CONTEXT to one of these"
 SECTIONS = {"clusters": "cluster", "users": "user", "contexts": "context"}
@@ -142,17 +142,21 @@ def read_kubeconfig(paths: str, overrides: Overrides | None = None) -> Kubeconfi
     return merged
 
 
-def _read(file: Path) -> str:
+def _read(file: Path) -> bytes:
     try:
-        return read_text(file, KUBECONFIG_LIMIT)
+        return read_bytes(file, KUBECONFIG_LIMIT)
     except OSError as error:
         raise ConfigException(f"the kubeconfig {file} cannot be read: {error.strerror}") from error
 
 
 @lru_cache(maxsize=16)  # the worker rereads the kubeconfig at each renewal of its credentials
-def _parse(file: Path, text: str) -> Mapping[str, Any]:
+def _parse(file: Path, document: bytes) -> Mapping[str, Any]:
     try:
-        content = yaml.safe_load(text) or {}
+        content = yaml.safe_load(document) or {}
+    except yaml.reader.ReaderError as error:
+        raise ConfigException(
+            f"{file} is not text in UTF-8 ({error.reason}); save the file as UTF-8"
+        ) from None
     except yaml.YAMLError as error:
         # The error's text quotes the line, which may hold a token.
         mark = getattr(error, "problem_mark", None)

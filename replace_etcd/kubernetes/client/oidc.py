@@ -16,7 +16,6 @@ from replace_etcd.kubernetes.client.configuration import ConfigException
 from replace_etcd.kubernetes.client.credentials import Credential, basic, bearer, expiry_of
 from replace_etcd.kubernetes.client.kubeconfig import KubeconfigEntry
 from replace_etcd.runtime.sessions import create_session, proxy_for
-from replace_etcd.runtime.text_file import encoding_of
 from replace_etcd.runtime.tls import client_context
 
 ISSUER_SECONDS = 30.0
@@ -97,14 +96,12 @@ async def _request_tokens(config: Tokens, authority: ssl.SSLContext) -> Mapping[
 def _write_back(user: KubeconfigEntry, old: Tokens, new: Tokens) -> None:
     """Replace the tokens in the text of the kubeconfig, so that everything else in it stays as it is."""
     try:
-        content = user.file.read_bytes()
-        encoding = encoding_of(content).removesuffix("-sig")  # adds no byte-order mark to UTF-8
-        text = content.decode(encoding)
+        text = user.file.read_bytes().decode()
         for key, value in new.items():
             before = str(old.get(key))
             if found := re.search(rf"""{key}["']?\s*:\s*["']?{re.escape(before)}""", text):
                 text = text[: found.end() - len(before)] + str(value) + text[found.end() :]
-        user.file.write_bytes(text.encode(encoding))
+        user.file.write_bytes(text.encode())
         problem = "" if new["refresh-token"] in text else "the old refresh-token was not found in the file"
     except (OSError, UnicodeDecodeError) as error:
         problem = str(error)

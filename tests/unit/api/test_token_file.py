@@ -42,7 +42,7 @@ def with_same_size_and_time(path):
         (lambda path: (path.unlink(), path.mkdir()), "Is a directory"),
         (lambda path: (path.unlink(), path.symlink_to(path)), "symbolic links"),
         (writing(b"\xff\xfe\xfd"), "save the file as UTF-8"),
-        (writing(BOB.line.encode("utf-16-le")), "UTF-16 without a byte-order mark"),
+        (writing(BOB.line.encode("utf-16-le")), "save the file as UTF-8"),
         (writing(f"{BOB.line}\ncarl read\n"), "line 2: a line is NAME"),
         (writing(ANN.line.replace("start", "strat")), "line 1: 'strat' is not a role"),
         (writing(f"{BOB.line}\n{BOB.line}\n"), "^$"),

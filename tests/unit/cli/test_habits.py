@@ -312,13 +312,13 @@ def test_invalid_duration_is_refused(text):
     assert "a duration such as 90s" in answer.stderr
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-32"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
 def test_input_file_may_have_a_byte_order_mark(tmp_path, encoding):
     (tmp_path / "in.json").write_bytes('{\r\n"reason": "défaut"}\r\n'.encode(encoding))
     assert requests.read_input("@~/in.json") == {"reason": "défaut"}
 
 
-@pytest.mark.parametrize("encoding", ["cp1252", "utf-16-le"])
+@pytest.mark.parametrize("encoding", ["cp1252", "utf-16", "utf-16-le", "utf-32"])
 def test_input_file_in_an_unknown_encoding_names_the_cause(tmp_path, encoding):
     (tmp_path / "in.json").write_bytes('{"reason": "défaut"}'.encode(encoding))
     with pytest.raises(CliError, match="as UTF-8"):

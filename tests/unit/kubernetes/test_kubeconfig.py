@@ -74,3 +74,18 @@ def test_each_kubeconfig_error_is_explained(tmp_path: Path) -> None:
     }.items():
         with pytest.raises(ConfigException, match=sentence):
             call()
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+def test_kubeconfig_is_read_in_the_encodings_that_kubectl_reads(tmp_path: Path, encoding: str) -> None:
+    file = tmp_path / "config"
+    file.write_bytes("current-context: zürich\r\n".encode(encoding))
+    assert read_kubeconfig(str(file)).current == "zürich"
+
+
+@pytest.mark.parametrize("encoding", ["cp1252", "utf-16-le", "utf-32"])
+def test_kubeconfig_in_another_encoding_is_refused_with_the_cause(tmp_path: Path, encoding: str) -> None:
+    file = tmp_path / "config"
+    file.write_bytes("current-context: zürich\n".encode(encoding))
+    with pytest.raises(ConfigException, match="save the file as UTF-8"):
+        read_kubeconfig(str(file))
