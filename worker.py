@@ -358,10 +358,6 @@ async def ensure_schedule(client: Client, settings: Settings, stop: asyncio.Even
     return bool(settings.janitor_interval_seconds) and not problem
 
 
-see_to_schedule = ensure_schedule
-"""The name in 0.2.0. `compat/` cannot add it, because this module is imported before the package."""
-
-
 async def serve(
     client: Client,
     cluster: AdminCluster,

@@ -1,11 +1,9 @@
-"""Programs of the release and of this code side by side: workers with real etcd, and the audit's database."""
+"""A release begins a replacement with real etcd, and this code finishes it, on one audit in PostgreSQL."""
 
 import asyncio
-import json
 import os
 import subprocess
 import sys
-from contextlib import closing
 from pathlib import Path
 
 import httpx
@@ -20,20 +18,12 @@ from lab.temporal_server import running_temporal
 from replace_etcd.api.tokens import add, new_token
 from replace_etcd.audit.schema import engine_of
 from replace_etcd.audit.store import AuditStore
-from replace_etcd.models.phase import Phase
-from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.result import ReplacementResult
 from tests.support.audit import postgres
-from tests.support.audit.audit_histories import write_history
 from tests.support.backends.lab import lab_backend
 from tests.support.clients.api_process import url_of
-from tests.support.clients.inputs import SERIALISERS, examples
-from tests.support.doubles.records import record
 from tests.support.product import NAMESPACE, ProductHarness, replaced
-from tests.support.releases.classes import importable_in
-from tests.support.releases.kept import RELEASES, SURFACE, unpack
-from tests.support.scripted.scripted_recovery import asked, recovery_record, script_recovery
-from tests.support.scripted_worker import script, scripted
+from tests.support.releases.kept import unpack
 from tests.support.waiting import until
 
 COMMITS = {
@@ -52,7 +42,6 @@ WITHIN = 240.0
 REPOSITORY = Path(__file__).parents[3]
 WORKER, API = "worker", "api"
 
-__all__ = ["script", "scripted"]
 pytestmark = [pytest.mark.tier("ci"), pytest.mark.needs("git"), pytest.mark.timeout(900)]
 
 
@@ -184,85 +173,3 @@ async def test_new_workers_finish_what_old_ones_began(released, shapes, fields, 
 
 async def is_removed(product, run):
     return any(step.name == "remove_member" for step in (await product.progress(run)).steps)
-
-
-@pytest.mark.parametrize("release", ["0.1.0", "0.2.0", "0.3.0"])
-def test_the_surface_has_every_function_and_constant_that_was_public(release, source):
-    assert json.loads((SURFACE / release / "imports.json").read_text()) == importable_in(source)
-
-
-def read_with(source, url, **data):
-    """Let the release run these commands of the audit, and validate these documents; see `released_reader.py`."""
-    ended = subprocess.run(
-        [sys.executable, REPOSITORY / "tests/support/releases/released_reader.py"],
-        input=json.dumps(data),
-        env={**os.environ, "PYTHONPATH": str(source), "REPLACE_ETCD_AUDIT": url},
-        cwd=source.parent,
-        capture_output=True,
-        text=True,
-        check=False,
-        timeout=WITHIN,
-    )
-    assert ended.returncode == 0, ended.stderr
-    found = json.loads(ended.stdout)
-    assert Path(found.pop("package")).is_relative_to(source)
-    return found
-
-
-@pytest.mark.parametrize("release", RELEASES[-1:])
-def test_a_worker_of_the_release_takes_a_request_in_the_same_sense(release, source):
-    """A request that uses a later field is refused, so each example sets only fields of the release."""
-    members = json.loads((SURFACE / release / "classes.json").read_text())
-    known = set(members["replace_etcd.models.request.ReplacementRequest"].split())
-    requests = [each for each in examples(ReplacementRequest) if each.model_fields_set <= known]
-    sent = [SERIALISERS["pydantic's converter"](each) for each in requests]
-    found = read_with(source, "", commands=[], requests=sent)
-    assert found["requests"] == [[each.wanted_procedure, each.drain] for each in requests]
-
-
-async def recovered(scripted):
-    script_recovery(scripted.script)
-    run = await scripted.client.start_workflow(
-        "RecoverEtcd", {"user_cluster": NAMESPACE}, id=f"recover-etcd.{NAMESPACE}", task_queue=scripted.queue
-    )
-    progress = await asked(run, "approval")
-    await run.execute_update("approve", {"approver": "ann", "confirm": "kube-etcd"})
-    return progress, await asyncio.wait_for(run.result(), WITHIN)
-
-
-@pytest.mark.parametrize(
-    "release", [*(pytest.param(each, marks=ALL) for each in RELEASES[:-1]), RELEASES[-1]]
-)
-async def test_the_release_reads_what_this_code_writes(release, source, scripted, tmp_path):
-    """The release begins the audit. As the changelog says, readers before 0.3.0 fail from the first recovery on."""
-    url, events = f"sqlite:///{tmp_path / 'audit.db'}", scripted.script.events
-    read_with(source, url, commands=[f"import {write_history('abandoned', tmp_path)}"])
-    results = [(await asyncio.wait_for(scripted.run(), WITHIN)).model_dump(mode="json")]
-    replacement = events[0].run_id
-    commands = ["list --json", "export --format csv", f"show {replacement} --json", "verify --json"]
-    with closing(AuditStore.open(url)) as store:
-        store.append(events)
-        before = read_with(source, url, commands=commands, results=results, records=[record().to_data()])
-        assert before["errors"] == {}
-        listed, steps = json.loads(before["printed"][commands[0]]), json.loads(before["printed"][commands[2]])
-        assert [run["outcome"] for run in listed["items"]] == [run.outcome for run in store.list().items]
-        assert len(listed["items"]) == 2
-        assert [step["name"] for step in steps["steps"]] == [
-            step.name for step in store.show(replacement).steps
-        ]
-
-        progress, result = await recovered(scripted)
-        store.append(events)
-        commands.append(f"show {events[-1].run_id} --json")
-        documents = {"results": [result], "progress": [progress.model_dump(mode="json")]}
-        after = read_with(
-            source, url, commands=commands, records=[recovery_record(Phase.SWITCHING).to_data()], **documents
-        )
-        assert json.loads(after["printed"]["verify --json"])["head"] == store.verify().head
-    if release in ("0.1.0", "0.2.0"):
-        failed = {command: error for command, error in after["errors"].items() if command in commands}
-        assert [*failed] == [*commands[:2], commands[-1]]
-        assert all("input_value='recovered'" in error for error in failed.values())
-    else:
-        assert after["errors"] == {}
-        assert "recovered" in after["printed"]["export --format csv"]

@@ -16,7 +16,7 @@ from lab.options import LabOptions
 from replace_etcd.diagnosis.advice.combined import remedy_to_change, remedy_to_change_by_hand
 from replace_etcd.diagnosis.changes.of_template import Change
 from replace_etcd.diagnosis.changes.safe_start import remedy_to_turn_off
-from replace_etcd.kubernetes.objects import StatefulSet
+from replace_etcd.kubernetes.objects import Claim, StatefulSet
 from replace_etcd.kubernetes.shapes.template_edits import setting
 from replace_etcd.models.result import ReplacementResult
 from replace_etcd.models.survey import SurveyRequest
@@ -348,7 +348,7 @@ class TestOnOneLab:
         await own.create()
         await own.when(is_healthy)
         name, path = own.container["name"], ["spec", "containers", own.container["name"], "resources"]
-        member = MemberEvidence(REPLICAS[2], name, None, claims=[{"metadata": {}}])
+        member = MemberEvidence(REPLICAS[2], name, None, claims=[Claim({"metadata": {}})])
         survivors = await own.restarts(but=member.name)
 
         def more_memory(found):

@@ -10,6 +10,7 @@ from replace_etcd.etcd.client import EtcdClient
 from replace_etcd.etcd.health import read_statuses
 from replace_etcd.etcd.keyspace import compare_data
 from replace_etcd.kubernetes.cluster import CommandResult
+from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.settings import Settings
 from replace_etcd.steps.toolbox import Toolbox
 from tests.lab.power_cut.cluster import run
@@ -28,7 +29,9 @@ class Pods:
         self.limits = {}
 
     async def get(self, _kind, pod, _namespace):
-        return {"spec": {"containers": [{"name": "etcd", "resources": {"limits": self.limits.get(pod)}}]}}
+        return Pod(
+            {"spec": {"containers": [{"name": "etcd", "resources": {"limits": self.limits.get(pod)}}]}}
+        )
 
     async def execute(self, _namespace, pod, _container, command, *, seconds):
         self.commands.append(command)

@@ -55,7 +55,7 @@ class Cluster(ScriptedEtcd):
             raise self.refusal
         if manifest["metadata"]["name"] in NAMES:
             raise Conflict(409, "AlreadyExists", "the name is taken")
-        return manifest
+        return kind.view(manifest)
 
     async def permitted(self, *_):
         return False

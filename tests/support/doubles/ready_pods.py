@@ -7,6 +7,7 @@ from typing import Any, cast
 
 from replace_etcd.etcd.client import EtcdClient
 from replace_etcd.kubernetes.cluster import CONFIG_MAP, NODE, AdminCluster, CommandResult, Kind, Object
+from replace_etcd.kubernetes.objects import ConfigMap, Node, Pod
 from replace_etcd.models.errors import Conflict, NotYet
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.settings import Settings
@@ -23,7 +24,11 @@ class Cluster:
 
     def __init__(self, *, record: bool = True, pulls: bool = True, starts_after: float = 1.0) -> None:
         self.pods: dict[str, Object] = {}
-        self.record = {"metadata": {"name": "kube-etcd-replacement", "uid": "uid-record"}} if record else None
+        self.record = (
+            ConfigMap({"metadata": {"name": "kube-etcd-replacement", "uid": "uid-record"}})
+            if record
+            else None
+        )
         self.pulls = pulls
         self.starts_after = starts_after
         self.now = 0.0
@@ -34,7 +39,7 @@ class Cluster:
     async def get(self, kind: Kind, name: str, namespace: str = "") -> Object | None:
         if kind is NODE:
             ready = {"type": "Ready", "status": str(name not in self.dead_nodes)}
-            return {"status": {"conditions": [ready]}}
+            return Node({"status": {"conditions": [ready]}})
         return self.record if kind is CONFIG_MAP else self.pods.get(name)
 
     async def create(self, kind: Kind, manifest: Object, namespace: str) -> Object:
@@ -50,7 +55,7 @@ class Cluster:
         }
         self.created += 1
         metadata = manifest["metadata"] | {"uid": f"uid-{self.created}"}
-        self.pods[name] = manifest | {"metadata": metadata, "status": status}
+        self.pods[name] = Pod(manifest | {"metadata": metadata, "status": status})
         return self.pods[name]
 
     async def delete(self, kind: Kind, name: str, namespace: str, *, uid: str, grace: int) -> None:

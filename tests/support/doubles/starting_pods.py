@@ -25,7 +25,7 @@ class StartingPods(ScriptedEtcd):
         status = {
             "containerStatuses": [{"name": each["name"], "state": {"running": {}}} for each in containers]
         }
-        pod = manifest | {"metadata": manifest["metadata"] | {"uid": "uid-created"}, "status": status}
+        pod = kind.view(manifest | {"status": status}).with_metadata({"uid": "uid-created"})
         if not dry_run:
             self.created.append(pod)
             self.objects[kind.plural, pod["metadata"]["name"]] = pod

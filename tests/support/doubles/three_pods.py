@@ -32,9 +32,9 @@ class FakeAdminCluster(ScriptedEtcd):
     async def wait_for(self, kind: Kind, name: str, *_: Any, **__: Any) -> Object:
         """Time out at once if the condition is false, since nothing changes by itself in this fake."""
         holds = _[-1]
-        if not holds(self.of(kind, name)):
+        if not holds(found := kind.view(self.of(kind, name))):
             raise TimeoutError
-        return self.of(kind, name)
+        return found
 
     async def patch(self, kind: Kind, name: str, namespace: str | None, operations: Patch) -> Object:
         found = self.of(kind, name)
@@ -42,7 +42,7 @@ class FakeAdminCluster(ScriptedEtcd):
             part, _, field = str(operation["path"])[1:].partition("/")
             if operation["op"] != "test":
                 found[part][field] = operation.get("value", False)
-        return found
+        return kind.view(found)
 
     async def delete(self, kind: Kind, name: str, namespace: str, *, uid: str, grace: int | None) -> None:
         self.deleted.append(uid)

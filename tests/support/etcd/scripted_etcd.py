@@ -151,11 +151,12 @@ class ScriptedEtcd:
 
     async def get(self, kind: Kind, name: str, namespace: str | None = None) -> Object | None:
         """Read one object."""
-        return self.objects.get((kind.plural, name))
+        found = self.objects.get((kind.plural, name))
+        return None if found is None else kind.view(found)
 
     async def find(self, kind: Kind, namespace: str | None = None, **_: str) -> list[Object]:
         """Read a collection."""
-        return [found for (plural, _), found in self.objects.items() if plural == kind.plural]
+        return [kind.view(found) for (plural, _), found in self.objects.items() if plural == kind.plural]
 
     async def read_log(self, namespace: str, pod: str, container: str, **_: Any) -> str:
         """The log of a member that has started and has written nothing since."""

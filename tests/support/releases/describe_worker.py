@@ -3,22 +3,23 @@
 Inputs and results are JSON Schemas that share their definitions.
 """
 
-import importlib
 import json
 import os
 import sys
+from pkgutil import resolve_name
 
 import temporalio.worker
 from pydantic import TypeAdapter
 from temporalio import activity, workflow
 
 INPUT_MODELS = {
-    "ReplaceEtcdReplica": ("request", "ReplacementRequest"),
-    "ReplaceFailedReplicas": ("failed_replicas", "FailedReplicasRequest"),
-    "RestoreInterruptedReplacement": ("restoring", "RestoreRequest"),
-    "DiagnoseWorker": ("diagnosis", "DiagnosisRequest"),
-    "DiscoverEtcd": ("discovery", "DiscoveryRequest"),
-    "SurveyEtcd": ("survey", "SurveyRequest"),
+    "ReplaceEtcdReplica": "request.ReplacementRequest",
+    "ReplaceFailedReplicas": "failed_replicas.FailedReplicasRequest",
+    "RecoverEtcd": "recovery.RecoveryRequest",
+    "RestoreInterruptedReplacement": "janitor.RestoreRequest",
+    "DiagnoseWorker": "doctor.DoctorRequest",
+    "DiscoverEtcd": "discovery.DiscoveryRequest",
+    "SurveyEtcd": "survey.SurveyRequest",
 }
 """These workflows accept any input and validate it themselves, with a model of `replace_etcd.models`."""
 registered = {"activities": {}, "workflows": {}}
@@ -30,27 +31,19 @@ class DescribedWorker(temporalio.worker.Worker):
 
     def __init__(self, client, *, task_queue, **options):
         for function in options.get("activities", []):
-            name, described = describe_activity(function)
-            registered["activities"].setdefault(name, described)["task_queues"].append(task_queue)
+            registered["activities"][activity._Definition.must_from_callable(function).name] = {}
         for kind in options.get("workflows", []):
             name, described = describe_workflow(kind)
             registered["workflows"].setdefault(name, described)["task_queues"].append(task_queue)
         super().__init__(client, task_queue=task_queue, **options)
 
 
-def describe_activity(function):
-    """Its name, input and result."""
-    definition = activity._Definition.must_from_callable(function)
-    return str(definition.name), types_of(definition) | {"task_queues": []}
-
-
 def describe_workflow(kind):
     """Its type, input, result, queries, signals and updates."""
     definition = workflow._Definition.must_from_class(kind)
     described = types_of(definition)
-    if model := INPUT_MODELS.get(str(definition.name)):
-        module = importlib.import_module(f"replace_etcd.models.{model[0]}")
-        described["takes"] = [schema(getattr(module, model[1]))]
+    model = INPUT_MODELS.get(str(definition.name))
+    described["takes"] = [schema(resolve_name(f"replace_etcd.models.{model}"))] if model else []
     for sort in ("queries", "signals", "updates"):
         handlers = getattr(definition, sort)
         described[sort] = {name: types_of(handler) for name, handler in handlers.items() if name}
@@ -62,20 +55,23 @@ def describe_workflow(kind):
 def types_of(definition):
     """Input and result."""
     answer = getattr(definition, "ret_type", None)  # a signal has none
-    return {"takes": [schema(kind) for kind in definition.arg_types or []], "gives": schema(answer)}
+    return {
+        "takes": [schema(kind) for kind in definition.arg_types or []],
+        "gives": schema(answer, "serialization"),
+    }
 
 
-def schema(kind):
+def schema(kind, mode="validation"):
     """A reference, since all of them share their definitions; a value of any type has an empty schema."""
-    kinds[str(kind)] = TypeAdapter(kind)
-    return {"$ref": f"#/types/{kind}"}
+    kinds[str(kind), mode] = TypeAdapter(kind)
+    return {"$ref": f"#/types/{kind} {mode}"}
 
 
 def schemas():
     """What the references lead to."""
-    wanted = [(name, "validation", adapter) for name, adapter in kinds.items()]
+    wanted = [(name, mode, adapter) for (name, mode), adapter in kinds.items()]
     found, definitions = TypeAdapter.json_schemas(wanted)
-    return {"types": {name: schema for (name, _), schema in found.items()}, **definitions}
+    return {"types": {" ".join(key): schema for key, schema in found.items()}, **definitions}
 
 
 if __name__ == "__main__":

@@ -28,10 +28,8 @@ def _add_command(names, name, command):
 
 
 def of_the_api(described):
-    """Routes, with what they take and answer, and the named schemas, which are the classes of a generated client."""
+    """Routes, with what they take and answer."""
     names = Names()
-    for name, schema in described["components"]["schemas"].items():
-        names.add_schema(names.add("schemas", name), schema, described, given=False)
     for path, operations in described["paths"].items():
         for method, operation in operations.items():
             route = names.add(f"{method.upper()} {path}")
@@ -57,23 +55,23 @@ def of_the_worker(described):
     for sort in ("schedules", "search_attributes"):
         for name, value in described[sort].items():
             names.add(sort, name, value)
-    for sort in ("activities", "workflows"):
-        for name, each in described[sort].items():
-            known = names.add(sort, name)
-            _add_types(names, known, each, described)
-            for queue in each["task_queues"]:
-                names.add(known, f"on {queue}")
-            for handlers in ("queries", "signals", "updates"):
-                for handler, types in each.get(handlers, {}).items():
-                    _add_types(names, names.add(known, handlers, handler), types, described)
+    for name in described["activities"]:
+        names.add("activities", name)
+    for name, each in described["workflows"].items():
+        known = names.add("workflows", name)
+        _add_types(names, known, each, described)
+        for queue in each["task_queues"]:
+            names.add(known, f"on {queue}")
+        for handlers in ("queries", "signals", "updates"):
+            for handler, types in each[handlers].items():
+                _add_types(names, names.add(known, handlers, handler), types, described)
     return names
 
 
 def _add_types(names, name, types, root):
-    """What is required counts in results too: histories hold those of the release."""
     for schema in types["takes"]:
         names.add_schema(names.add(name, "takes"), schema, root, given=True)
-    names.add_schema(names.add(name, "gives"), types["gives"], root, given=True)
+    names.add_schema(names.add(name, "gives"), types["gives"], root, given=False)
 
 
 def of_the_settings(described):
@@ -88,4 +86,24 @@ def of_the_settings(described):
     return names
 
 
-OF = {"cli": of_the_cli, "http": of_the_api, "worker": of_the_worker, "settings": of_the_settings}
+def of_python(described):
+    """Functions and classes, with their parameters and members."""
+    names = Names()
+    for path, each in described.items():
+        names.add(path)
+        for keyword in each["keywords"]:
+            names.add(path, f"takes {keyword}", required=keyword in each["required"])
+        for position, name in enumerate(each["positional"], 1):
+            names.add(path, f"takes {name} as argument {position}")
+        for member in each["members"]:
+            names.add(path, member)
+    return names
+
+
+OF = {
+    "cli": of_the_cli,
+    "http": of_the_api,
+    "worker": of_the_worker,
+    "settings": of_the_settings,
+    "python": of_python,
+}

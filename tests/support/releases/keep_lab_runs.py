@@ -16,13 +16,12 @@ from contextlib import suppress
 from functools import partial
 from pathlib import Path
 
-from replace_etcd.cluster import VOLUME
-
 from lab.fixture import facts_of
 from lab.fixture.names import REPLICAS, volume_of
 from lab.fixture.user_cluster import spare_volume
 from lab.kube_client import KubeClient
 from lab.options import LabOptions
+from replace_etcd.kubernetes.cluster import VOLUME
 from replace_etcd.models.record import RECORD
 from tests.support.kubernetes.deleted_node import delete_node
 from tests.support.product import NAMESPACE, product_in_lab, until

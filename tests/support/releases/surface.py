@@ -1,4 +1,4 @@
-"""Reads what callers can use of the installed code; `python -m tests.support.releases.surface VERSION` keeps it.
+"""Reads what callers can use of the installed code; `python -m tests.support.releases.surface` keeps it.
 
 The programs themselves are asked, so that their modules may change: the command line for its commands, the worker for
 what it registers with Temporal, the API for its OpenAPI description.
@@ -6,7 +6,7 @@ what it registers with Temporal, the API for its OpenAPI description.
 
 import asyncio
 import hashlib
-import importlib
+import inspect
 import json
 import re
 import sys
@@ -14,16 +14,17 @@ import tempfile
 import uuid
 from contextlib import asynccontextmanager
 from pathlib import Path
+from pkgutil import resolve_name
 
 import aiohttp
-from pydantic_settings import BaseSettings
 from temporalio.api.enums.v1 import IndexedValueType
 from temporalio.api.operatorservice.v1 import ListSearchAttributesRequest
 
+from replace_etcd.api.settings import ApiSettings
+from replace_etcd.settings import Settings
 from tests.support.product import WITHIN, product_on_model, until
-from tests.support.releases import classes, signatures, values
 from tests.support.releases.kept import SURFACE
-from tests.support.repository.documents import page
+from tests.support.repository.documents import MANUAL, page, section
 
 NOT_KEPT = {"description", "title", "summary", "examples", "example", "operationId", "tags", "info"}
 
@@ -32,7 +33,7 @@ async def read(directory):
     """What the programs offer, by the name of its file."""
     async with product_on_model(directory) as product:
         worker, http, cli = await asyncio.gather(of_the_worker(product), of_the_api(product), of_the_cli())
-    return {"worker": worker, "http": http, "cli": cli, "settings": of_the_settings()}
+    return {"worker": worker, "http": http, "cli": cli, "settings": of_the_settings(), "python": of_python()}
 
 
 async def of_the_cli():
@@ -99,23 +100,37 @@ async def _search_attributes(client):
 
 def of_the_settings():
     """Variables of the environment, each a field of some settings."""
-    for module in classes.modules():
-        importlib.import_module(module)
-    found = [each for each in values.subclasses(BaseSettings) if each.__module__.startswith("replace_etcd.")]
-    public = [each for each in found if not each.__name__.startswith("_")]
-    return {str(each.model_config["env_prefix"]): each.model_json_schema() for each in public}
+    return {each.model_config["env_prefix"]: each.model_json_schema() for each in (Settings, ApiSettings)}
 
 
-def patch_ids():
-    """The ids of `workflow.patched` in the workflows, which since 0.9.0 are in the table of `versions.py`."""
-    sources = Path(importlib.import_module("workflows").__file__).parent.rglob("*.py")
-    return sorted(
-        {
-            found
-            for path in sources
-            for found in re.findall(r'\b(?:patched|_patch)\(\s*"(.+?)"', path.read_text())
-        }
-    )
+def of_python():
+    """The names that the contract lists, each with its parameters, and a class with its members."""
+    paths = re.findall(r"^- `([\w.]+)`", section(page("reference/contract"), "Python names"), re.MULTILINE)
+    return {path: _describe(resolve_name(path)) for path in paths}
+
+
+def _describe(found):
+    parameters = [each for each in inspect.signature(found).parameters.values() if each.name[0] != "_"]
+    ours = [base for base in getattr(found, "__mro__", ()) if base.__module__.startswith("replace_etcd.")]
+    members = {*getattr(found, "model_fields", ()), *(name for base in ours for name in vars(base))}
+    return {
+        "keywords": [each.name for each in parameters],
+        "positional": [each.name for each in parameters if each.kind is each.POSITIONAL_OR_KEYWORD],
+        "required": [each.name for each in parameters if each.default is each.empty],
+        "members": sorted(name for name in members if not name.startswith(("_", "model_"))),
+    }
+
+
+def only_documented(worker, words):
+    """Leave out the activities, handlers and fields whose names are not among these words."""
+    if isinstance(worker, list):
+        return [only_documented(each, words) for each in worker]
+    if not isinstance(worker, dict):
+        return worker
+    kept = {key: only_documented(value, words) for key, value in worker.items()}
+    for key in kept.keys() & {"activities", "queries", "signals", "updates", "properties"}:
+        kept[key] = {name: value for name, value in kept[key].items() if name in words}
+    return kept
 
 
 def without_prose(described, *, named=False):
@@ -131,20 +146,17 @@ def without_prose(described, *, named=False):
     }
 
 
-async def main(version):
-    """Write the files of a release."""
-    folder = SURFACE / version
-    folder.mkdir()
+async def main():
+    """Replace the recorded files."""
     with tempfile.TemporaryDirectory() as directory:
-        found = await read(Path(directory))
-    found = {name: without_prose(described) for name, described in found.items()}
-    found["imports"], found["classes"] = classes.listed_in(page("reference/contract"))
-    found["signatures"] = signatures.recorded(found["imports"], found["classes"])
-    found |= {"patches": patch_ids(), "values": values.closed_sets()}
+        found = {name: without_prose(described) for name, described in (await read(Path(directory))).items()}
+    pages = [path.read_text() for path in MANUAL if path.parent.name != "contributors"]
+    words = set(re.findall(r"\w+", " ".join([*pages, json.dumps(found["http"])])))
+    found["worker"] = only_documented(found["worker"], words)
     for name, described in found.items():
         text = json.dumps(described, indent=1, sort_keys=True)
-        (folder / f"{name}.json").write_text(f"{text}\n")
+        (SURFACE / f"{name}.json").write_text(f"{text}\n")
 
 
 if __name__ == "__main__":
-    asyncio.run(main(*sys.argv[1:]))
+    asyncio.run(main())

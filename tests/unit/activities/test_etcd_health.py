@@ -15,7 +15,7 @@ from activities import etcd_health as survey
 from activities.etcd_health import SurveyActivities
 from replace_etcd.kubernetes.client.admin_cluster import Configuration, KubernetesCluster
 from replace_etcd.kubernetes.cluster import CLAIM, NODE, POD, VOLUME, CommandResult, Kind
-from replace_etcd.kubernetes.objects import Object, Pod
+from replace_etcd.kubernetes.objects import Claim, Node, Object, PersistentVolume, Pod, StatefulSet
 from replace_etcd.models.errors import Forbidden, OutcomeUnknown, Unreachable
 from replace_etcd.models.survey import Health, Replacement, SurveyRequest, SurveyResult
 from replace_etcd.settings import Settings
@@ -46,10 +46,10 @@ class FakeAdminCluster:
     def __init__(
         self, answer: Any = SILENT, forbidden: tuple[Kind, ...] = (), etcd: Object = KUBECEPTION
     ) -> None:
-        self._etcd = etcd
+        self._etcd = StatefulSet(etcd)
         self.last = pod(2, "False")
         ready = {"type": "Ready", "status": "True"}
-        self.nodes: list[Object] = [{"metadata": {"name": "n"}, "status": {"conditions": [ready]}}]
+        self.nodes: list[Object] = [Node({"metadata": {"name": "n"}, "status": {"conditions": [ready]}})]
         self.log: str | Exception = ""
         self.ready_status = STATUS
         self.asked: list[str] = []
@@ -76,9 +76,9 @@ class FakeAdminCluster:
         on = {"key": "kubernetes.io/hostname", "operator": "In", "values": ["gone"]}
         affinity = {"required": {"nodeSelectorTerms": [{"matchExpressions": [on]}]}}
         return {
-            CLAIM: {"metadata": {"name": name}, "spec": {"volumeName": "pv"}},
-            VOLUME: {"metadata": {"name": name}, "spec": {"nodeAffinity": affinity}},
-        }.get(kind, self._etcd)
+            CLAIM: Claim({"metadata": {"name": name}, "spec": {"volumeName": "pv"}}),
+            VOLUME: PersistentVolume({"metadata": {"name": name}, "spec": {"nodeAffinity": affinity}}),
+        }.get(kind, kind.view(self._etcd))
 
     async def find(self, *_: Any, **__: Any) -> list[Object]:
         return []
@@ -239,8 +239,8 @@ async def test_a_member_is_found_by_its_lost_node_after_its_pod_was_deleted(
 ) -> None:
     """The re-created pod is unscheduled, or a quota prevents it. The volume's node affinity still names the node."""
     cluster = FakeAdminCluster()
-    cluster.nodes += [] if deleted else [{"metadata": {"name": "gone"}, "status": {}}]
-    cluster.last = {"metadata": cluster.last["metadata"], "spec": {}}
+    cluster.nodes += [] if deleted else [Node({"metadata": {"name": "gone"}, "status": {}})]
+    cluster.last = Pod({"metadata": cluster.last["metadata"], "spec": {}})
     if not again:
         cluster.last["metadata"] = {"name": "another", "namespace": "tenant"}
     (etcd,) = (await surveyed(cluster, node="gone", failed=True)).etcds
@@ -251,7 +251,7 @@ async def test_a_member_is_found_by_its_lost_node_after_its_pod_was_deleted(
 
 async def test_mistyped_node_is_no_good_news() -> None:
     cluster = FakeAdminCluster()
-    cluster.nodes.append({"metadata": {"name": "without-etcd"}, "status": {}})
+    cluster.nodes.append(Node({"metadata": {"name": "without-etcd"}, "status": {}}))
     assert (await surveyed(cluster, node="nn", failed=True)).not_seen == [
         "there is no node nn; did you mean n?"
     ]

@@ -22,11 +22,9 @@ from replace_etcd.temporal.encryption_keys import KeyFile
 from tests.support.releases.kept import (
     KEY_FILE,
     RELEASES,
-    SURFACE,
     attributes,
     features,
     histories_of,
-    patch_ids,
 )
 from tests.support.releases.names import changes
 
@@ -35,11 +33,11 @@ pytestmark = [pytest.mark.tier("ci"), pytest.mark.timeout(600)]
 WORKFLOWS = {
     "ReplaceEtcdReplica": "workflows.replace_etcd_replica",
     "RestoreInterruptedReplacement": "workflows.restore_interrupted",
-    "DiagnoseWorker": "workflows.doctor",
-    "DeliverAudit": "workflows.telling",
+    "DiagnoseWorker": "workflows.inspections",
+    "DeliverAudit": "workflows.engine.delivery",
     "ReplaceFailedReplicas": "workflows.replace_failed_replicas",
-    "DiscoverEtcd": "workflows.discover",
-    "SurveyEtcd": "workflows.survey_etcd",
+    "DiscoverEtcd": "workflows.inspections",
+    "SurveyEtcd": "workflows.inspections",
     "RecoverEtcd": "workflows.recover_etcd",
 }
 ACTIONS = ("restore", "from_snapshot", "undo", "delete_old_data", "addition")
@@ -250,13 +248,6 @@ def codec(tmp_path):
 def test_there_is_a_history_of_every_outcome_workflow_and_encoding(histories, release):
     wanted = FEATURES.get(release, FEATURES_SINCE_0_8)
     assert wanted - set().union(*map(features, histories[release].values())) == set()
-
-
-@pytest.mark.parametrize("release", RELEASES[1:])
-def test_there_is_a_history_of_every_released_patch_id(histories, release):
-    released = set(json.loads((SURFACE / release / "patches.json").read_text()))
-    assert released
-    assert released - set().union(*map(patch_ids, histories[release].values())) == set()
 
 
 @pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")  # by a run that was terminated

@@ -7,7 +7,7 @@ from datetime import timedelta
 
 from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.etcd.etcdctl import Alarm
-from replace_etcd.kubernetes.objects import ControllerRevision, Service, StatefulSet
+from replace_etcd.kubernetes.objects import Claim, ControllerRevision, Service, StatefulSet
 from replace_etcd.kubernetes.shapes.config_maps import ConfigMaps
 from replace_etcd.models.hashes import HashKv
 from replace_etcd.models.recovery import RecoveryRequest
@@ -154,7 +154,7 @@ class Installed:
 
     def _member(self, number, state):
         name = f"etcd-{number}"
-        claims = [{"metadata": {"name": f"data-{name}"}, "status": {"capacity": {"storage": "8Gi"}}}]
+        claims = [Claim({"metadata": {"name": f"data-{name}"}, "status": {"capacity": {"storage": "8Gi"}}})]
         if state is None:
             return MemberEvidence(name, "etcd", None, claims=claims)
         revision = self.revisions[-state.get("revision", len(self.revisions))]

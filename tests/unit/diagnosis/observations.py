@@ -6,6 +6,7 @@ from dataclasses import replace
 from replace_etcd.etcd.command_results import CommandOutcome
 from replace_etcd.etcd.etcdctl import NOBODY, Alarm, MemberStatus
 from replace_etcd.etcd.histories import Relation
+from replace_etcd.kubernetes.objects import Claim
 from replace_etcd.kubernetes.shapes.config_maps import ConfigMaps
 from replace_etcd.models.hashes import HashKv
 from replace_etcd.models.plan import Member
@@ -66,14 +67,14 @@ def observation(fates, beyond=None, alarm=None):
         fields = {"answer": ex.NO_ANSWER, **DOWN[fate]} if fate in DOWN else answering
         if fate in OUTSIDE:
             fields["compared"] = ex.compared(names[n], OUTSIDE[fate])
-        pod = fields["pod"] and fields["pod"] | {"metadata": {"name": names[n], "uid": names[n]}}
+        pod = fields["pod"] and fields["pod"].with_metadata({"name": names[n], "uid": names[n]})
         return MemberEvidence(names[n], "etcd", **fields | {"pod": pod})
 
     flags = [f"--initial-cluster={','.join(f'{name}=http://{name}.etcd:2380' for name in names)}"]
     spec = {
         "containers": [{"name": "etcd", "image": "etcd", "args": [*flags, "--initial-cluster-state=new"]}]
     }
-    claims = [{"metadata": {"name": "data"}}]
+    claims = [Claim({"metadata": {"name": "data"}})]
     spec = {
         "replicas": len(fates),
         "template": {"metadata": {}, "spec": spec},

@@ -15,11 +15,15 @@ import sys
 import time
 from datetime import datetime
 from enum import Enum
+from functools import cache, reduce
 from pathlib import Path
 from pkgutil import resolve_name
+from types import UnionType
+from typing import get_args, get_origin, get_type_hints
 
 from pydantic import BaseModel
 
+from replace_etcd.kubernetes.objects.view import View
 from replace_etcd.preflight.template import describe
 from replace_etcd.settings import Settings
 from replace_etcd.survey.direct import survey_directly
@@ -88,7 +92,8 @@ def _decoded(stored):  # noqa: PLR0911
         return stored
     if "$" not in stored:
         return {key: _decoded(each) for key, each in stored.items()}
-    kind, value = resolve_name(stored["$"]), _decoded(stored["value"])
+    kind = resolve_name(stored["$"].replace("replace_etcd.errors:", "replace_etcd.models.errors:"))
+    value = _decoded(stored["value"])
     if issubclass(kind, BaseModel):
         return kind.model_validate(value)
     if issubclass(kind, Exception):
@@ -97,9 +102,25 @@ def _decoded(stored):  # noqa: PLR0911
         vars(error).update(value[1])
         return error
     if dataclasses.is_dataclass(kind):
-        value = {RENAMED.get(name, name): each for name, each in value.items()}
-        return kind(**value)  # `compat.plain_json` turns the stored JSON into views
+        fields, types = {RENAMED.get(name, name): each for name, each in value.items()}, _types_of(kind)
+        return kind(**{name: _with_views(each, types[name]) for name, each in fields.items()})
     return datetime.fromisoformat(value) if kind is datetime else kind(value)
+
+
+_types_of = cache(get_type_hints)
+
+
+def _with_views(value, annotation):
+    """A recording has Kubernetes objects as plain JSON. The annotation of a field names their views."""
+    origin, parts = get_origin(annotation), get_args(annotation)
+    if origin is UnionType:
+        return reduce(_with_views, parts, value)
+    if origin is list and isinstance(value, list):
+        return [_with_views(each, parts[0]) for each in value]
+    if origin is dict and isinstance(value, dict):
+        return {key: _with_views(each, parts[1]) for key, each in value.items()}
+    is_view = isinstance(annotation, type) and issubclass(annotation, View)
+    return annotation(value) if is_view and isinstance(value, dict) else value
 
 
 async def record(name, namespace, seconds="90"):

@@ -12,7 +12,7 @@ from replace_etcd.diagnosis.evidence.member_state import Unknown, states_in
 from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.etcd.command_results import PASSWORD_REJECTED, CommandOutcome
 from replace_etcd.etcd.etcdctl import NOBODY
-from replace_etcd.kubernetes.objects import Event, PersistentVolume, StorageClass
+from replace_etcd.kubernetes.objects import Claim, Event, PersistentVolume, StorageClass
 from replace_etcd.models.errors import CommandFailed
 from replace_etcd.observation import peers
 from replace_etcd.observation.replica import with_events
@@ -429,7 +429,7 @@ def test_storage_class_is_missing_only_until_it_exists(exists):
     missing = {"reason": "ProvisioningFailed", "message": 'storageclass.storage.k8s.io "fast" not found'}
     member = ex.silent(
         ex.pod({}, node=""),
-        claims=[{"metadata": {"name": "data"}, "spec": {"storageClassName": "fast"}}],
+        claims=[Claim({"metadata": {"name": "data"}, "spec": {"storageClassName": "fast"}})],
         claim_events=[Event(missing | {"involvedObject": {"name": "data"}})],
         storage_classes=[StorageClass({"metadata": {"name": "fast"}})] * exists,
     )

@@ -9,6 +9,7 @@ from replace_etcd.diagnosis.causes import table
 from replace_etcd.diagnosis.evidence.case import Case
 from replace_etcd.diagnosis.evidence.etcd_messages import LoggedCause
 from replace_etcd.diagnosis.next_action import assess
+from replace_etcd.kubernetes.objects import Claim, StorageClass
 from replace_etcd.models.errors import Forbidden
 from replace_etcd.models.etcd_diagnosis import ActionKind, Cause
 from replace_etcd.observation.value import FailedRead, Logs, NodeEvidence, PeerTrial, Reach
@@ -34,9 +35,9 @@ def unscheduled(message, **evidence):
 
 
 def unbound(storage_class, reason, message):
-    claim = {"metadata": {"name": "data-etcd-1"}, "spec": {"storageClassName": storage_class}}
-    event = ex.event(reason, message) | {"involvedObject": {"name": "data-etcd-1"}}
-    classes = [{"metadata": {"name": "gp3"}}]
+    claim = Claim({"metadata": {"name": "data-etcd-1"}, "spec": {"storageClassName": storage_class}})
+    event = ex.event(reason, message).with_fields({"involvedObject": {"name": "data-etcd-1"}})
+    classes = [StorageClass({"metadata": {"name": "gp3"}})]
     said = "pod has unbound immediate PersistentVolumeClaims"
     return unscheduled(said, claims=[claim], claim_events=[event], storage_classes=classes)
 

@@ -151,7 +151,9 @@ def test_volume_that_a_run_has_left_is_not_offered_as_data(annotations):
         "metadata": {"name": "old", "annotations": annotations},
         "spec": {"claimRef": {"name": "data-etcd-0"}},
     }
-    observed = replace(Installed().observation(crashes(ex.DAMAGED)), released_volumes=[volume])
+    observed = replace(
+        Installed().observation(crashes(ex.DAMAGED)), released_volumes=[PersistentVolume(volume)]
+    )
     assert ("PersistentVolume old" in assess(observed).summary) == (not annotations)
 
 

@@ -123,7 +123,7 @@ def in_phase(member, now, *, is_running):
     is_running &= ended.get("reason") not in NOT_STARTED  # such a container never runs
     state = {"running": {"startedAt": now.isoformat()}} if is_running else {"terminated": ended}
     statuses = [status | {"state": state, "lastState": {"terminated": ended}}]
-    pod = member.pod | {"status": member.pod["status"] | {"containerStatuses": statuses}}
+    pod = member.pod.with_fields({"status": member.pod["status"] | {"containerStatuses": statuses}})
     return replace(member, pod=pod, logs=Logs(previous=log) if is_running else Logs(log, log))
 
 

@@ -48,7 +48,7 @@ def test_the_recovery_is_named_only_where_it_can_add_members(has_claims, labels,
         "volumeClaimTemplates": [{}] * has_claims,
     }
     evidence = Observation(
-        STATEFUL_SET | {"spec": spec}, [answering(0), *DOWN], NOW, MajorityView(LISTED[:1])
+        STATEFUL_SET.with_fields({"spec": spec}), [answering(0), *DOWN], NOW, MajorityView(LISTED[:1])
     )
     command = "replace-etcd recover --user-cluster tenant --stateful-set etcd"
     assert diagnose(evidence).remedy.commands == [command] * by_recovery

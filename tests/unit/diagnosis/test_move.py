@@ -3,6 +3,7 @@
 import pytest
 
 from replace_etcd.diagnosis.next_action import assess
+from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.observation.value import Logs, NodeEvidence
 from tests.unit.diagnosis import examples as ex
 from tests.unit.diagnosis.installed import Installed, crashes, serves
@@ -27,7 +28,7 @@ def advice(fate, *others, **evidence):
         ("damaged", crash("write /data/0.tmp: no space left on device")),
         ("damaged", crash("open /data/0.tmp: read-only file system")),
         ("damaged", {"node": TAINTED}),
-        ("damaged", {"pod": {"metadata": {}, "spec": {}, "status": {"conditions": [UNSCHEDULED]}}}),
+        ("damaged", {"pod": Pod({"metadata": {}, "spec": {}, "status": {"conditions": [UNSCHEDULED]}})}),
         ("node down", {"is_volume_lost": True}),
         ("healthy", {"logs": Logs(SLOW)}),
         ("hangs", {"logs": Logs(ex.SERVED + SLOW)}),

@@ -3,6 +3,7 @@
 import pytest
 
 from replace_etcd.diagnosis.advice.cautions import cautions_about
+from replace_etcd.kubernetes.objects import Service
 from replace_etcd.models.etcd_diagnosis import ActionKind, Cause, Cure, RootCause
 from replace_etcd.models.plan import Member
 from replace_etcd.observation.value import Logs, MajorityView
@@ -69,7 +70,7 @@ def test_cause_of_the_first_pod_is_cured_before_the_others_are_started_from_the_
 )
 def test_service_that_withholds_the_names_is_corrected(service, cause, command):
     etcd = Installed(readinessProbe=NEEDS_QUORUM)
-    etcd.service = service
+    etcd.service = service and Service(service)
     diagnosis = etcd.diagnosis(*[waits(unresolved(OWN_NAME))] * 3)
     (only,) = diagnosis.next.remedy.commands
     assert (diagnosis.root_cause, cause in diagnosis.summary, command in only) == (
@@ -112,13 +113,13 @@ def test_service_is_corrected_by_a_run_if_pods_are_stuck():
 def with_hiding_service(scheme):
     advertised = f"--initial-advertise-peer-urls={ADVERTISED.replace('http', scheme)}"
     etcd = Installed(readinessProbe=NEEDS_QUORUM, args=["--data-dir=/data/etcd", advertised])
-    etcd.service = {"spec": {"selector": {"app": "etcd"}}}
+    etcd.service = Service({"spec": {"selector": {"app": "etcd"}}})
     return etcd
 
 
 def test_service_is_not_blamed_if_a_majority_is_damaged():
     etcd = Installed(readinessProbe=NEEDS_QUORUM)
-    etcd.service = {"spec": {"selector": {"app": "etcd"}}}
+    etcd.service = Service({"spec": {"selector": {"app": "etcd"}}})
     diagnosis = etcd.diagnosis(waits(unresolved(OWN_NAME)), crashes(ex.DAMAGED), crashes(ex.DAMAGED))
     assert (diagnosis.root_cause, diagnosis.next.kind) == (None, ActionKind.RESTORE)
     assert diagnosis.of("etcd-0").finding == "runs, and waits for a quorum: etcd-1 and etcd-2 do not run"

@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 
 from replace_etcd.diagnosis.judge import diagnose
+from replace_etcd.kubernetes.objects import Claim, Container
 from replace_etcd.models.etcd_diagnosis import Cure, RootCause
 from replace_etcd.observation.value import Logs, MemberEvidence, Observation
 from tests.unit.diagnosis.examples import DAMAGED, NOW, STATEFUL_SET, answering, crashed, line
@@ -12,9 +13,10 @@ from tests.unit.diagnosis.installed import NEEDS_QUORUM, Installed, serves
 
 CLAIMS = {"etcd-1": "data-etcd-1", "etcd-2": "data-etcd-2"}
 FORMER = [
-    MemberEvidence(pod, "etcd", None, claims=[{"metadata": {"name": name}}]) for pod, name in CLAIMS.items()
+    MemberEvidence(pod, "etcd", None, claims=[Claim({"metadata": {"name": name}})])
+    for pod, name in CLAIMS.items()
 ]
-OF_ONE = STATEFUL_SET | {"spec": {"replicas": 1}}
+OF_ONE = STATEFUL_SET.with_fields({"spec": {"replicas": 1}})
 
 
 @pytest.mark.parametrize("member", [crashed(DAMAGED, ordinal=0), answering(0, leader_id="0")])
@@ -39,7 +41,10 @@ def test_without_a_quorum_the_remedy_is_to_scale_back(member):
 def test_a_claim_counts_unless_the_flags_show_that_its_member_is_gone(initial_cluster, pods):
     container = {"name": "etcd", "args": [f"--initial-cluster={initial_cluster}"] if initial_cluster else []}
     assert (
-        list(Observation(OF_ONE, [], NOW, container=container, former=FORMER).claims_without_replica) == pods
+        list(
+            Observation(OF_ONE, [], NOW, container=Container(container), former=FORMER).claims_without_replica
+        )
+        == pods
     )
 
 
@@ -50,7 +55,7 @@ def test_a_member_that_looks_for_a_former_pod_shows_the_scale_down_in_spite_of_i
     log = line("warn", "prober detected unhealthy status", "dial tcp: lookup etcd-2.etcd: no such host")
     member = replace(answering(0, leader_id="0"), logs=Logs(log, recent=log * looks_for_peer))
     container = {"name": "etcd", "args": ["--initial-cluster=etcd-0=https://etcd-0.etcd:2380"]}
-    diagnosis = diagnose(Observation(OF_ONE, [member], NOW, container=container, former=FORMER))
+    diagnosis = diagnose(Observation(OF_ONE, [member], NOW, container=Container(container), former=FORMER))
     scales_back = "kubectl -n tenant scale statefulset etcd --replicas=3" in diagnosis.remedy.commands
     assert (diagnosis.root_cause, scales_back) == (cause, looks_for_peer)
 

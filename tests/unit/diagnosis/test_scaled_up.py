@@ -9,6 +9,7 @@ from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.etcd.command_results import CommandOutcome
 from replace_etcd.etcd.first_ids import DEFAULT_TOKEN, first_cluster_id, first_member_id
 from replace_etcd.etcd.histories import Relation
+from replace_etcd.kubernetes.objects import Claim
 from replace_etcd.models.etcd_diagnosis import ActionKind, Cause, RootCause
 from replace_etcd.observation.value import Logs, MajorityView
 from tests.unit.diagnosis import examples as ex
@@ -90,7 +91,7 @@ def test_the_only_member_first_leaves_localhost(listens, restarts):
     )
     only = observed.majority.members[0].model_copy(update={"peer_urls": ["http://localhost:2380"]})
     first = with_status(observed.members[0], cluster_id="cdf818194e3a8c32")
-    first = replace(first, claims=[{"metadata": {"name": "data-etcd-0"}}])
+    first = replace(first, claims=[Claim({"metadata": {"name": "data-etcd-0"}})])
     first.pod["spec"] = {
         "containers": [{"name": "etcd", "args": [f"--listen-peer-urls={listens}"] * bool(listens)}]
     }

@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 
 from replace_etcd.diagnosis.next_action import assess
+from replace_etcd.kubernetes.objects import Claim
 from replace_etcd.models.etcd_diagnosis import Cause, Cure
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.record import Record
@@ -15,7 +16,7 @@ from tests.unit.diagnosis import examples as ex
 from tests.unit.diagnosis.examples import NO_PEERS
 from tests.unit.diagnosis.observations import observation
 
-CLAIMS = [{"metadata": {"name": f"data-etcd-{n}"}} for n in range(3)]
+CLAIMS = [Claim({"metadata": {"name": f"data-etcd-{n}"}}) for n in range(3)]
 
 
 def record(**fields):
@@ -33,7 +34,7 @@ def changed(observed, pod, **fields):
 
 
 def in_learner_pod(fates):
-    learner = ex.pod(ex.running()) | {"metadata": {"name": "etcd-1-learner"}}
+    learner = ex.pod(ex.running(), metadata={"name": "etcd-1-learner"})
     return changed(observation(fates), "etcd-1", is_kept_stopped=True, learner_pod=learner)
 
 

@@ -30,9 +30,11 @@ FULL = MajorityView(alarms=[Alarm(member_id="a0", alarm="NOSPACE")])
 
 def diagnosed(members, **fields):
     access = EtcdctlAccess(endpoint="http://127.0.0.1:2379")
-    stateful_set = {**STATEFUL_SET, "spec": {"replicas": 3, "template": {"spec": {}}}}
+    stateful_set = STATEFUL_SET.with_fields({"spec": {"replicas": 3, "template": {"spec": {}}}})
     return diagnose(
-        Observation(stateful_set, members, NOW, container={"name": "etcd"}, etcdctl=access, **fields)
+        Observation(
+            stateful_set, members, NOW, container=Container({"name": "etcd"}), etcdctl=access, **fields
+        )
     )
 
 

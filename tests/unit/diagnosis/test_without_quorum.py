@@ -4,6 +4,7 @@ from copy import deepcopy
 from dataclasses import replace
 
 from replace_etcd.diagnosis.next_action import assess
+from replace_etcd.kubernetes.objects import Claim, Container, StatefulSet
 from replace_etcd.models.etcd_diagnosis import ActionKind, Cure
 from tests.unit.diagnosis import examples as ex
 from tests.unit.diagnosis.installed import repair_for
@@ -26,10 +27,12 @@ def without_quorum(fates, volume=ON_CLAIM):
         pod = deepcopy(member.pod)
         pod["spec"] |= {"containers": [etcd], "volumes": [{"name": "data", **volume}]}
         pod["status"]["conditions"] = [{"type": "Ready", "status": str(fate == "healthy")}]
-        members.append(replace(member, pod=pod, claims=[{"metadata": {"name": "data"}}]))
+        members.append(replace(member, pod=pod, claims=[Claim({"metadata": {"name": "data"}})]))
     spec = {"podManagementPolicy": "Parallel", "updateStrategy": {"type": "RollingUpdate"}}
     stateful_set = {**ex.STATEFUL_SET, "spec": observed.stateful_set["spec"] | spec}
-    return replace(observed, members=members, stateful_set=stateful_set, container=etcd)
+    return replace(
+        observed, members=members, stateful_set=StatefulSet(stateful_set), container=Container(etcd)
+    )
 
 
 def test_repair_comes_before_a_restore_and_leaves_the_damaged_member_alone():

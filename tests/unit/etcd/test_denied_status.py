@@ -10,6 +10,7 @@ from replace_etcd.etcd.client import EtcdClient
 from replace_etcd.etcd.command_results import OutcomeKind, answer_of, denial_in
 from replace_etcd.etcd.survivors import Survivors
 from replace_etcd.kubernetes.cluster import CommandResult
+from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.kubernetes.pods.member_pods import read_member_pods
 from replace_etcd.models.discovery import HostedEtcd
 from replace_etcd.models.errors import NotStarted, Recovered
@@ -224,4 +225,4 @@ async def test_a_recovered_member_that_denies_is_neither_removed_nor_restarted(i
     etcd.members[1].answers, etcd.in_client_pod = True, in_client_pod
     with pytest.raises(Recovered):
         await survivors.must_be_silent(TARGET_WITH_SECRET, seconds=1)
-    assert await survivors.may_serve(TARGET_WITH_SECRET, etcd.objects["pods", NAMES[1]])
+    assert await survivors.may_serve(TARGET_WITH_SECRET, Pod(etcd.objects["pods", NAMES[1]]))

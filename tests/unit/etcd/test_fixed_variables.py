@@ -16,6 +16,7 @@ from replace_etcd.etcd.command_results import OutcomeKind
 from replace_etcd.etcd.health import ClusterHealth, read_statuses
 from replace_etcd.etcd.survivors import Survivors
 from replace_etcd.kubernetes.cluster import CommandResult, Kind, Object
+from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.kubernetes.shapes.etcdctl_access import accesses
 from replace_etcd.models.errors import CommandFailed, NotYet, OutcomeUnknown
 from replace_etcd.observation.access import ReachedBy, try_other_accesses
@@ -92,7 +93,7 @@ class Distroless(ScriptedEtcd):
 
     async def get(self, kind: Kind, name: str, namespace: str | None = None) -> Object:
         running = [{"name": "etcd", "state": {"running": {}}}]
-        return {"status": {"podIP": PODS[name], "containerStatuses": running}}
+        return Pod({"status": {"podIP": PODS[name], "containerStatuses": running}})
 
 
 def declared(variables: dict[str, str], source: str) -> dict[str, Any]:

@@ -3,7 +3,7 @@
 import pytest
 
 from replace_etcd.kubernetes.cluster import Object
-from replace_etcd.kubernetes.objects import Pod, PodTemplate, StatefulSet
+from replace_etcd.kubernetes.objects import ConfigMap, Pod, PodTemplate, StatefulSet
 from replace_etcd.kubernetes.shapes.config_maps import ConfigMaps, as_started, names_in, options_of
 from replace_etcd.kubernetes.shapes.container_options import etcd_options
 from replace_etcd.kubernetes.shapes.flag_in_config_map import (
@@ -48,7 +48,7 @@ def with_file(path: str = "/etc/etcd/$(POD_NAME).yaml", **mount: object) -> PodT
 
 def maps(**found: dict[str, str]) -> ConfigMaps:
     return ConfigMaps(
-        found={name: {"metadata": {"name": name}, "data": data} for name, data in found.items()},
+        found={name: ConfigMap({"metadata": {"name": name}, "data": data}) for name, data in found.items()},
         first_pod="kube-etcd-0",
     )
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from replace_etcd.kubernetes.objects import Pod, StatefulSet
+from replace_etcd.kubernetes.objects import ConfigMap, Pod, StatefulSet
 from replace_etcd.kubernetes.shapes.config_maps import ConfigMaps
 from replace_etcd.kubernetes.shapes.hosted_etcd import container_name, is_etcd_pod, is_of_runbook, read_etcd
 from replace_etcd.models.discovery import Certificates, DataDirectory, HostedEtcd, JoinMethod
@@ -136,7 +136,7 @@ def test_options_from_config_maps_are_included_once_read() -> None:
     assert unread.data is None
     assert "not searched" in unread.why_not
     data = {"ETCD_DATA_DIR": "/data/etcd", "ETCD_INITIAL_CLUSTER_STATE": "new"}
-    etcd = read_etcd(made, ConfigMaps(found={"options": {"data": data}}, first_pod="kube-etcd-0"))
+    etcd = read_etcd(made, ConfigMaps(found={"options": ConfigMap({"data": data})}, first_pod="kube-etcd-0"))
     assert etcd is not None
     assert etcd.data is not None
     assert (etcd.data.path_on_volume, etcd.why_not) == ("etcd", "")

@@ -7,7 +7,7 @@ import subprocess
 import pytest
 import yaml
 
-from replace_etcd.kubernetes.objects import Pod
+from replace_etcd.kubernetes.objects import ConfigMap, Pod
 from replace_etcd.kubernetes.pods.joining_config_file import MERGED_FILE, has_fixed_members
 from replace_etcd.kubernetes.pods.learner_pod import initial_cluster, learner_pod
 from replace_etcd.kubernetes.pods.new_pod import new_pod
@@ -33,7 +33,9 @@ def etcd(files=None, *, init=None, **container):
     if init:
         render = {"name": "render", "command": init, "env": [POD_NAME, NAMESPACE], "volumeMounts": mounts}
         spec["initContainers"] = [render]
-    return made, ConfigMaps({"files": {"data": files or {}}}, first_pod="kube-etcd-0", namespace="tenant")
+    return made, ConfigMaps(
+        {"files": ConfigMap({"data": files or {}})}, first_pod="kube-etcd-0", namespace="tenant"
+    )
 
 
 def test_a_file_that_an_init_container_renders_is_merged_after_that_container():

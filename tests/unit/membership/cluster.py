@@ -120,7 +120,7 @@ class Cluster(ScriptedEtcd):
         if (kind.plural, name) in self.objects:
             raise Conflict(409, "AlreadyExists", name)
         if dry_run:
-            return pod
+            return kind.view(pod)
         return self.add(
             POD,
             name,

@@ -15,7 +15,7 @@ import pytest
 from replace_etcd.etcd import keyspace
 from replace_etcd.etcd.etcdctl import parse_alarms
 from replace_etcd.kubernetes.cluster import CommandResult, Object
-from replace_etcd.kubernetes.objects import Pod, StatefulSet
+from replace_etcd.kubernetes.objects import Event, Pod, StatefulSet
 from replace_etcd.models.errors import ConnectionLost, Forbidden, NotSent, NotYet, Unreachable
 from replace_etcd.models.healer import Healer
 from replace_etcd.models.phase import Phase
@@ -106,17 +106,10 @@ class LacksPod(ScriptedEtcd):
         if not self.may_list_events:
             raise Forbidden(403, "Forbidden", "events")
         failed = "create Pod kube-etcd-1 in StatefulSet kube-etcd failed error"
+        times = {"not tonight": "2026-01-01T03:07:00Z", "no quota": "2026-01-01T03:01:00Z"}
         return [
-            {
-                "reason": "FailedCreate",
-                "message": f"{failed}: not tonight",
-                "lastTimestamp": "2026-01-01T03:07:00Z",
-            },
-            {
-                "reason": "FailedCreate",
-                "message": f"{failed}: no quota",
-                "lastTimestamp": "2026-01-01T03:01:00Z",
-            },
+            Event({"reason": "FailedCreate", "message": f"{failed}: {why}", "lastTimestamp": time})
+            for why, time in times.items()
         ]
 
 

@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 
 from replace_etcd.diagnosis.next_action import assess
-from replace_etcd.kubernetes.objects import AffinityTerm, Node, Pod
+from replace_etcd.kubernetes.objects import AffinityTerm, Claim, Node, Pod
 from replace_etcd.kubernetes.placement.scheduling import HOSTNAME, obstacles, selects
 from replace_etcd.kubernetes.pods.volume_trial import POD_NAME, volume_trial_pod
 from replace_etcd.models.errors import NotYet
@@ -106,7 +106,7 @@ def test_a_move_resumes_if_the_member_is_removed_between_its_status_and_the_memb
 def test_a_member_that_has_added_itself_on_the_old_volume_moves_too(claim, mover):
     target = TARGET.model_copy(update={"replica": "etcd-1", "volume_to_leave": "old"})
     begun = record().model_copy(update={"furthest": Phase.CLEANING, "member_id": "ff", "target": target})
-    observed = with_member(HEALTHY, claims=[{"metadata": {"uid": claim}}])
+    observed = with_member(HEALTHY, claims=[Claim({"metadata": {"uid": claim}})])
     assert serving_member_to_move(members(observed), Unfinished(begun), MOVE) == mover
 
 

@@ -6,7 +6,7 @@ from typing import Any, cast
 import pytest
 
 from replace_etcd.kubernetes.cluster import AdminCluster, CommandResult, Kind, Object
-from replace_etcd.kubernetes.objects import Container, Pod, Probe, StatefulSet
+from replace_etcd.kubernetes.objects import Container, Pod, Probe, Service, StatefulSet
 from replace_etcd.models.plan import Check, Member, Verdict
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.target import Survivor
@@ -43,7 +43,7 @@ class Admin:
         return self._service is not None and (verb == "get" or self._may_patch)
 
     async def get(self, kind: Kind, name: str, namespace: str | None = None) -> Object | None:
-        return {"metadata": {}, "spec": self._service}
+        return Service({"metadata": {}, "spec": self._service})
 
     async def execute(self, *_: Any, **__: Any) -> CommandResult:
         return CommandResult("", self._said, 1)

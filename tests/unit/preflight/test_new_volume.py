@@ -8,7 +8,7 @@ import pytest
 
 from replace_etcd.kubernetes.cluster import CLAIM as CLAIMS
 from replace_etcd.kubernetes.cluster import CONFIG_MAP, STORAGE_CLASS, VOLUME, Object
-from replace_etcd.kubernetes.objects import Claim, Node, Pod, StatefulSet
+from replace_etcd.kubernetes.objects import Claim, ConfigMap, Node, Pod, StatefulSet
 from replace_etcd.kubernetes.placement.binding import NO_PROVISIONER
 from replace_etcd.models.free_volumes import VolumeDemand, has_room
 from replace_etcd.models.phase import Phase
@@ -221,7 +221,9 @@ async def test_free_volume_is_not_counted_for_two_running_replacements(
 
     async def get_with_records(kind: Any, name: str, namespace: str = "") -> Object | None:
         return (
-            {"data": records[namespace].to_data()} if kind == CONFIG_MAP else await get(kind, name, namespace)
+            ConfigMap({"data": records[namespace].to_data()})
+            if kind == CONFIG_MAP
+            else await get(kind, name, namespace)
         )
 
     monkeypatch.setattr(replica.cluster, "get", get_with_records)

@@ -4,6 +4,7 @@ import asyncio
 from types import SimpleNamespace
 from typing import Any
 
+from replace_etcd.kubernetes.objects import ResourceRule
 from replace_etcd.observation.permissions import CONNECTIONS, EVERYWHERE, Right, missing_rights
 
 
@@ -36,10 +37,10 @@ async def test_permissions_granted_by_the_rules_need_no_access_review() -> None:
 
     async def rules(namespace: str) -> list[Any]:
         if namespace == EVERYWHERE:
-            return [{"verbs": ["list"], "apiGroups": [""], "resources": ["nodes", "pods"]}]
+            return [ResourceRule({"verbs": ["list"], "apiGroups": [""], "resources": ["nodes", "pods"]})]
         pods = {"verbs": ["get", "create"], "apiGroups": [""], "resources": ["pods", "*/exec"]}
         named = {"verbs": ["*"], "apiGroups": ["apps"], "resources": ["statefulsets"], "resourceNames": ["a"]}
-        return [pods, named]
+        return [ResourceRule(pods), ResourceRule(named)]
 
     tools: Any = SimpleNamespace(cluster=SimpleNamespace(permitted=permitted, rules=rules))
     granted = [

@@ -7,7 +7,7 @@ import pytest
 
 from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.diagnosis.repair.never_formed import may_be_empty
-from replace_etcd.kubernetes.objects import Claim
+from replace_etcd.kubernetes.objects import Claim, PersistentVolume
 from replace_etcd.models.recovery import RecoveryRequest
 from replace_etcd.models.repair import Repair
 from replace_etcd.observation.replica import RELEASED_VOLUMES
@@ -79,7 +79,7 @@ def test_claim_of_an_earlier_template_refuses(name, app, verdict):
 
 def test_released_volume_is_a_question():
     volume = {"metadata": {"name": "old"}, "spec": {"claimRef": {"name": "data-etcd-0"}}}
-    observed = replace(new_etcd(), released_volumes=[volume])
+    observed = replace(new_etcd(), released_volumes=[PersistentVolume(volume)])
     diagnosis = assess(observed)
     assert "PersistentVolume old" in diagnosis.summary
     assert diagnosis.next.remedy.commands == ["replace-etcd diagnose --user-cluster tenant"]

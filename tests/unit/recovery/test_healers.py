@@ -21,7 +21,7 @@ from replace_etcd.diagnosis.changes.owners import (
 from replace_etcd.diagnosis.changes.safe_start import remedy_to_turn_off
 from replace_etcd.kubernetes.argo_cd import FORMER_POLICY, tracked_by
 from replace_etcd.kubernetes.edits.field_owners import healers_of
-from replace_etcd.kubernetes.objects import ArgoApplication, Resource, StatefulSet
+from replace_etcd.kubernetes.objects import ArgoApplication, Pod, Resource, StatefulSet
 from replace_etcd.models.errors import ClusterError, NotPaused, NotYet
 from replace_etcd.models.healer import Healer
 from replace_etcd.models.repair import Edit, Repair
@@ -208,7 +208,7 @@ async def test_rollback_edits_no_template_beside_a_healer(monkeypatch, applicati
 async def test_no_member_is_stopped_after_a_healer_was_resumed(monkeypatch, uid, error):
     healers = await healers_among(app(automated=HEALS))
     steps = steps_of(repair_restarts, repair_restarts.RepairRestartActivities, monkeypatch, healers)
-    monkeypatch.setattr(FakeAdminCluster, "get", AsyncMock(return_value={"metadata": {"uid": uid}}))
+    monkeypatch.setattr(FakeAdminCluster, "get", AsyncMock(return_value=Pod({"metadata": {"uid": uid}})))
     planned = target().model_copy(update={"healers": healers})
     with pytest.raises(error):
         await inspect.unwrap(type(steps).restart_member)(

@@ -9,7 +9,7 @@ import pytest
 
 from replace_etcd.diagnosis.evidence.password import wrong_password
 from replace_etcd.etcd.command_results import PASSWORD_REJECTED, CommandOutcome
-from replace_etcd.kubernetes.objects import Container, PodTemplate, StatefulSet
+from replace_etcd.kubernetes.objects import Container, Event, Pod, PodTemplate, StatefulSet
 from replace_etcd.kubernetes.shapes.root_password import login_variables, password_source
 from replace_etcd.models.errors import CommandFailed, NoProgress, NotYet, PreconditionFailed
 from replace_etcd.models.plan import Member
@@ -135,13 +135,15 @@ def test_a_pod_of_ours_gets_inherited_variables_and_those_that_a_login_refers_to
 
 
 def evidence_of(**member):
-    members = [MemberEvidence("etcd-0", "etcd", {"metadata": {}}, **member)]
-    return wrong_password(Observation(STATEFUL_SET, members, NOW, container=CONTAINER))
+    members = [MemberEvidence("etcd-0", "etcd", Pod({"metadata": {}}), **member)]
+    return wrong_password(Observation(STATEFUL_SET, members, NOW, container=Container(CONTAINER)))
 
 
 def failed_probe(minutes_ago):
     seen = (NOW - timedelta(minutes=minutes_ago)).isoformat()
-    return {"message": f"Liveness probe failed: etcdserver: {PASSWORD_REJECTED}", "lastTimestamp": seen}
+    return Event(
+        {"message": f"Liveness probe failed: etcdserver: {PASSWORD_REJECTED}", "lastTimestamp": seen}
+    )
 
 
 def test_a_rejected_login_is_evidence_and_so_is_a_recent_probe():

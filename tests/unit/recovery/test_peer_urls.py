@@ -6,7 +6,7 @@ import pytest
 
 from replace_etcd.etcd.etcdctl import MemberStatus
 from replace_etcd.etcd.health import ClusterHealth
-from replace_etcd.kubernetes.objects import StatefulSet
+from replace_etcd.kubernetes.objects import Container, StatefulSet
 from replace_etcd.models.errors import NotYet, PreconditionFailed
 from replace_etcd.models.plan import Member
 from replace_etcd.models.recovery import PeerUrlChange, Renaming
@@ -69,9 +69,9 @@ def updated(listed, *, listens="http://0.0.0.0:2380", revision="now", learner=No
     spec = observed.stateful_set["spec"] | {"serviceName": "etcd"}
     observed = replace(
         observed,
-        stateful_set=observed.stateful_set | {"spec": spec, "status": {"updateRevision": "now"}},
-        container={"name": "etcd", "args": [f"--listen-peer-urls={listens}"]},
-        members=[replace(each, pod=each.pod | labelled) for each in observed.members],
+        stateful_set=observed.stateful_set.with_fields({"spec": spec, "status": {"updateRevision": "now"}}),
+        container=Container({"name": "etcd", "args": [f"--listen-peer-urls={listens}"]}),
+        members=[replace(each, pod=each.pod.with_fields(labelled)) for each in observed.members],
         majority=replace(observed.majority, members=members),
     )
     renaming = update_with_quorum(observed, {pod: OWN.replace("etcd-0", pod) for pod in pods})

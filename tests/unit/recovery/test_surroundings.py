@@ -7,7 +7,7 @@ import pytest
 
 from replace_etcd.kubernetes.cluster import CommandResult
 from replace_etcd.kubernetes.edits.field_owners import healers_of
-from replace_etcd.kubernetes.objects import ConfigMap, Node, Pod, PodTemplate, StatefulSet
+from replace_etcd.kubernetes.objects import ConfigMap, Container, Node, Pod, PodTemplate, StatefulSet
 from replace_etcd.kubernetes.pods.utility_pod import SCRATCH
 from replace_etcd.models.errors import PreconditionFailed
 from replace_etcd.observation.value import Observation
@@ -62,7 +62,7 @@ async def test_time_limit_of_a_copy_grows_with_the_data():
         return CommandResult(f"{20 * 10**9}\n0\n\n", "", 0)
 
     tools = SimpleNamespace(cluster=SimpleNamespace(execute=execute), settings=None)
-    volume = MemberVolume(tools, target(), MEMBER, running_pod())
+    volume = MemberVolume(tools, target(), MEMBER, Pod(running_pod()))
     await volume.inspect()
     await volume.copy_to(SCRATCH)
     assert limits == [900, 4900]
@@ -74,11 +74,11 @@ async def test_limit_of_ephemeral_storage_counts_although_the_disk_has_room():
         return CommandResult(free if "df -Pk" in command[2] else "0\t.\n", "", 0)
 
     tools, pod = SimpleNamespace(cluster=SimpleNamespace(execute=execute), settings=None), running_pod()
-    await MemberVolume(tools, target(), MEMBER, pod).must_have_room(SCRATCH, 2**31)
+    await MemberVolume(tools, target(), MEMBER, Pod(pod)).must_have_room(SCRATCH, 2**31)
     for container in pod["spec"]["containers"]:
         container["resources"] = {"limits": {"ephemeral-storage": "1Gi"}}
     with pytest.raises(PreconditionFailed, match="the ephemeral storage of pod etcd-utility-recovery-0"):
-        await MemberVolume(tools, target(), MEMBER, pod).must_have_room(SCRATCH, 2**31)
+        await MemberVolume(tools, target(), MEMBER, Pod(pod)).must_have_room(SCRATCH, 2**31)
 
 
 @pytest.mark.parametrize(
@@ -104,7 +104,9 @@ def test_tool_that_applies_on_the_client_is_named_with_its_pause():
             "spec": {"template": {"spec": TEMPLATE}, "updateStrategy": {}},
         }
     )
-    observed = Observation(stateful_set, [], datetime.now(UTC), container={"name": "etcd", "env": []})
+    observed = Observation(
+        stateful_set, [], datetime.now(UTC), container=Container({"name": "etcd", "env": []})
+    )
     planned = target().model_copy(update={"healers": healers_of(stateful_set)})
     (warning,) = _check_healers(observed, planned, is_repair=False)
     assert "argocd app set shop " in warning.remedy

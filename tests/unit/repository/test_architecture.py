@@ -43,4 +43,4 @@ def test_engine_knows_neither_target() -> None:
 def test_only_the_table_tells_the_kinds_of_run_apart() -> None:
     switches = r"is_recovery|workflow_type [=!]=|isinstance\(\w+, (Re\w+Request|RecoveryTarget)\)"
     found = files_with(switches, "activities", "replace_etcd", "workflows")
-    assert found == {"replace_etcd/compat/clients.py"}
+    assert found == set()

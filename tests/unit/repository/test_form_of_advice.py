@@ -19,7 +19,7 @@ ACTION_AT = {
 }
 """For each function that takes an action, the position of that argument."""
 TAKE_SENTENCES = ("because", "otherwise")
-RELEASED = ("replace_etcd/compat/", "replace_etcd/models/stored_")
+RELEASED = "replace_etcd/models/stored_"
 VALUE = "X"
 
 

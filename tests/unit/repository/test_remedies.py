@@ -11,8 +11,8 @@ COMMAND = re.compile(
     r"\bkubectl (-|(annotate|apply|cordon|create|delete|describe|drain|edit|exec|get|label|logs|patch|rollout|scale|set"
     r"|taint|uncordon)\b)|\btemporal workflow \w+"
 )
-RELEASED = ("replace_etcd/compat/", "replace_etcd/models/advice_text.py")
-"""These rebuild a remedy from the strings that an earlier release has stored."""
+RELEASED = "replace_etcd/models/advice_text.py"
+"""It rebuilds a remedy from the strings that an earlier release has stored."""
 BUILDERS = (
     "replace_etcd/record/by_hand/",  # a script, which tests/lab/e2e/test_by_hand.py runs
     "replace_etcd/cli/commands/lab.py",  # how to inspect a lab

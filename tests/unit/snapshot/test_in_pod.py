@@ -10,6 +10,7 @@ from dataclasses import replace
 import pytest
 
 from replace_etcd.kubernetes.cluster import CommandResult
+from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.kubernetes.pods.utility_pod import utility_pod
 from replace_etcd.models.errors import CommandFailed, SnapshotDamaged
 from replace_etcd.models.steps import SnapshotInput
@@ -45,7 +46,7 @@ class UtilityPod(ScriptedEtcd):
         self.admitted = utility_pod(TARGET, Settings(), "run", 0)
 
     async def get(self, *_):
-        return self.admitted
+        return Pod(self.admitted)
 
     async def execute(self, namespace, pod, container, command, *, seconds):
         if command[0] == "etcdctl":

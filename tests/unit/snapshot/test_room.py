@@ -7,6 +7,7 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from activities import snapshot
+from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.kubernetes.pods.utility_pod import SCRATCH, utility_pod
 from replace_etcd.models.errors import PreconditionFailed, SnapshotRefused
 from replace_etcd.models.repair import Repair, Space
@@ -48,7 +49,7 @@ def test_smallest_limit_counts(webhooks, limit):
 
 async def test_recovery_copies_nothing_for_which_the_kubelet_would_evict_its_pod():
     target = target_with()
-    volume = MemberVolume(ScriptedEtcd().tools(), target, target.members[0], admitted(kyverno))
+    volume = MemberVolume(ScriptedEtcd().tools(), target, target.members[0], Pod(admitted(kyverno)))
     printed = {"df": "Filesystem\n/dev/a 99999999 0 99999999 0% /snapshot", "du": "1024 /snapshot"}
     volume.ask = AsyncMock(side_effect=lambda what, *_: printed[what])
     assert await volume.free_bytes(SCRATCH) == 99 * MIB
@@ -60,7 +61,7 @@ async def test_recovery_copies_nothing_for_which_the_kubelet_would_evict_its_pod
 class UnderKyverno(ScriptedEtcd):
     async def create(self, _kind, manifest, *_, **__):
         kyverno(pod := deepcopy(manifest))
-        return pod
+        return Pod(pod)
 
 
 @pytest.mark.parametrize(

@@ -6,6 +6,7 @@ import re
 import pytest
 
 from replace_etcd.diagnosis.judge import diagnose
+from replace_etcd.kubernetes.objects import Container, Event, Pod, StatefulSet
 from replace_etcd.observation.value import Logs, MemberEvidence, Observation
 from replace_etcd.survey.ticket import evidence_for_ticket
 
@@ -42,16 +43,16 @@ def test_no_secret_is_reported(log, kept):
     spec = {"nodeName": "node", "containers": [CONTAINER]}
     ended = {"terminated": {"exitCode": 1, "message": "hunter-termination"}}
     status = {"containerStatuses": [{"name": "etcd", "state": ended}]}
-    events = [{"reason": "Unhealthy", "message": "probe failed: etcdctl --user=root:hunter-event"}]
+    events = [Event({"reason": "Unhealthy", "message": "probe failed: etcdctl --user=root:hunter-event"})]
     member = MemberEvidence(
         "etcd-0",
         "etcd",
-        {"metadata": METADATA, "spec": spec, "status": status},
+        Pod({"metadata": METADATA, "spec": spec, "status": status}),
         events=events,
         logs=Logs(log),
     )
     stateful_set = {"metadata": METADATA, "spec": {"replicas": 1, "template": {"spec": spec}}}
-    evidence = Observation(stateful_set, [member], None, container=CONTAINER)
+    evidence = Observation(StatefulSet(stateful_set), [member], None, container=Container(CONTAINER))
     found = diagnose(evidence)
     diagnosed = {"summary": found.summary, "diagnosis": found.model_dump(mode="json")}
     text = json.dumps(evidence_for_ticket(diagnosed, evidence))

@@ -7,7 +7,6 @@ from pathlib import Path
 ROOT = Path(__file__).parents[4]
 PRODUCT = ("replace_etcd", "activities", "workflows")
 NOT_BUILDERS = (
-    "compat.",
     "models.stored_",
     "preflight.facts.remedy_to_edit",
     "membership.planned_stops._refusals",
