@@ -1,7 +1,8 @@
 """Incidents from PagerDuty (webhooks v3), authenticated by the signature of their body.
 
 PagerDuty discards an event that gets a 4xx response, and disables the subscription after three such responses. So every
-correctly signed event gets a 200, and the body says whether the event was ignored.
+correctly signed event gets a 200, and the body says whether the event was ignored. Until the secret is set, every event
+gets a 503, which PagerDuty retries.
 """
 
 import hashlib
@@ -18,7 +19,7 @@ from replace_etcd.api import alerts
 from replace_etcd.api.alert_subject import NotAboutEtcd, Subject, subject_of_title
 from replace_etcd.api.alerts import Alert, AlertResult
 from replace_etcd.api.authentication import Caller
-from replace_etcd.api.problems import Problem, documented, not_found, unavailable
+from replace_etcd.api.problems import Problem, unavailable
 from replace_etcd.api.services import InjectedServices, Services
 from replace_etcd.api.settings import ApiSettings
 from replace_etcd.api.tokens import Role, Token
@@ -166,7 +167,7 @@ async def _ignore_stale_event(services: Services, alert: Alert, age: timedelta) 
 def _secrets(path: Path | None) -> list[str]:
     """Read the signing secrets for each event, so that a secret can be rotated without a restart."""
     if path is None:
-        raise not_found("PagerDuty is not set up: set REPLACE_ETCD_API_PAGERDUTY_SECRETS_FILE")
+        raise unavailable("PagerDuty is not set up: set REPLACE_ETCD_API_PAGERDUTY_SECRETS_FILE")
     try:
         return read_secrets(path)
     except ValueError as error:
@@ -191,7 +192,6 @@ def read_secrets(path: Path) -> list[str]:
 @router.post(
     "/pagerduty",
     summary="Incidents of PagerDuty (webhooks v3)",
-    responses=documented(404),
     openapi_extra=alerts.body_of(PagerDutyWebhook, required=False),
 )
 async def from_pagerduty(

@@ -130,9 +130,9 @@ class ApiSettings(BaseSettings):
         " and admin_cluster if this API serves several clusters",
     )
     pagerduty_replay_seconds: float = Field(
-        default=3600.0,
+        default=48 * 3600.0,
         gt=0,
-        description="an event of PagerDuty that is older than this starts nothing; PagerDuty retries for 20 minutes",
+        description="an event of PagerDuty that is older than this starts nothing; PagerDuty retries for 48 hours",
     )
 
     @field_validator("listen")

@@ -166,12 +166,12 @@ class TestPagerDuty:
             replayed = await self.send(api, body, signed(body, SECRET))
             over = event(user_cluster, "incident.resolved")
             noted = await self.send(api, over, signed(over, SECRET))
-            old = event(user_cluster, age=timedelta(days=1))
+            old = event(user_cluster, age=timedelta(days=3))
             late = (await self.send(api, old, signed(old, SECRET))).json()
         assert (late["result"], late["replacement"]) == ("ignored", first.json()["replacement"])
         # The scripted worker writes no audit.
         assert late["detail"].endswith(
-            "24.0 h in the past; the run that its incident started has no recorded end"
+            "72.0 h in the past; the run that its incident started has no recorded end"
         )
         assert (first.status_code, first.json()["result"]) == (200, "started")
         assert (ended["outcome"], ended["replica"], ended["requested_by"]) == (
@@ -195,7 +195,7 @@ class TestPagerDuty:
     @pytest.mark.parametrize(
         ("kind", "age", "why"),
         [
-            ("incident.triggered", timedelta(days=1), "in the past"),
+            ("incident.triggered", timedelta(hours=49), "in the past"),
             ("incident.triggered", -timedelta(hours=1), "in the future"),
             ("incident.acknowledged", timedelta(), "are ignored"),
         ],
@@ -214,6 +214,12 @@ class TestPagerDuty:
         answer = await self.send(api, body, signed(body, SECRET))
         assert (answer.status_code, answer.json()["result"]) == (200, "ignored")
 
-    async def test_route_is_not_found_unless_pagerduty_is_configured(self, apis: Apis) -> None:
+    async def test_pagerduty_s_last_retry_still_counts(self, api: Api, user_cluster: str) -> None:
+        body = event(user_cluster, "incident.triggered", age=timedelta(hours=47))
+        answer = await self.send(api, body, signed(body, SECRET))
+        assert answer.json()["result"] == "started"
+
+    async def test_event_before_the_secret_is_set_is_retried(self, apis: Apis) -> None:
+        """PagerDuty shows the secret only after the subscription exists. It drops an event for a 4xx response."""
         answer = await self.send(apis.one(), b"{}", signed(b"{}", ""))
-        assert answer.status_code == 404
+        assert answer.status_code == 503
