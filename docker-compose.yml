@@ -1,7 +1,7 @@
 # A complete installation: Temporal on PostgreSQL, its Web UI, and the worker of this project.
 #
 #   sh deploy/compose/create-env.sh ~/.kube/admin-cluster    # writes .env (.env.example) and credentials/
-#   docker compose up --build --detach || docker compose logs setup files temporal-schema
+#   docker compose up --build --detach || docker compose logs setup files temporal-schema temporal-namespace
 #
 # Every process of a Linux host reaches the containers' addresses. So Temporal and its Web UI listen only on the loopback
 # of their containers, each behind Caddy. gRPC (127.0.0.1:7233) and the HTTP API (https://127.0.0.1:7243) require the
@@ -20,11 +20,18 @@ x-image: &image
 # the host could read their variables and files in /proc.
 x-user: &user ${WORKER_USER:-10001:10001}
 
+# Compose gives every container the proxies of ~/.docker/config.json. Temporal's programs reach only each other.
+x-no-proxy: &no-proxy {NO_PROXY: "*", no_proxy: "*"}
+
+# Under SELinux, a confined container cannot read the host's files, and relabelling would change the user's own files.
+x-reads-host-files: &reads-host-files ["label=disable", "no-new-privileges:true"]
+
 services:
   # Copies the scripts, the configuration, the credentials and Caddy into a volume, then exits.
   setup:
     image: caddy:2.11.2
     user: "0:0"
+    security_opt: *reads-host-files
     network_mode: none
     environment:
       WORKER_USER: *user
@@ -63,6 +70,7 @@ services:
       postgresql: {condition: service_healthy}
     user: *user
     environment: &database
+      <<: *no-proxy
       DB: postgres12
       DB_PORT: "5432"
       POSTGRES_SEEDS: postgresql
@@ -107,6 +115,7 @@ services:
       temporal: {condition: service_healthy}
     user: *user
     environment:
+      <<: *no-proxy
       TEMPORAL_ADDRESS: temporal:7233
       TEMPORAL_TLS_SERVER_CA_CERT_PATH: /setup/credentials/ca.crt
       TEMPORAL_TLS_CLIENT_CERT_PATH: /setup/credentials/client.crt
@@ -125,6 +134,7 @@ services:
       temporal: {condition: service_healthy}
     user: *user
     environment:
+      <<: *no-proxy
       WEB_UI_PASSWORD: ${WEB_UI_PASSWORD:?run deploy/compose/create-env.sh}
       TEMPORAL_UI_PORT: "18080"
       TEMPORAL_CORS_ORIGINS: http://127.0.0.1:8080  # by default localhost, where another user could listen on IPv6
@@ -181,12 +191,12 @@ services:
       setup: {condition: service_completed_successfully}
     user: *user
     cap_drop: [ALL]
+    security_opt: *reads-host-files
     network_mode: none
     volumes:
       - &kubeconfig
         type: bind
-        # An exported variable overrides .env, and many shells export KUBECONFIG. That name is only the fallback, for
-        # an .env of release 0.4.0 or older.
+        # An exported variable overrides .env, and many shells export KUBECONFIG. That name is only the fallback.
         source: ${WORKER_KUBECONFIG:-${KUBECONFIG:-/dev/null}}
         target: /kubeconfig
         read_only: true
@@ -230,7 +240,7 @@ services:
     read_only: true
     tmpfs: [/tmp]  # the Kubernetes client writes the certificates of a kubeconfig to files
     cap_drop: [ALL]
-    security_opt: ["no-new-privileges:true"]
+    security_opt: *reads-host-files
     stop_grace_period: 30s
 
   # The HTTP API (docs/team/api.md): docker compose --profile api up, http://127.0.0.1:8081. Put a TLS proxy in front of
@@ -261,7 +271,7 @@ services:
       - setup:/setup:ro
     read_only: true
     cap_drop: [ALL]
-    security_opt: ["no-new-privileges:true"]
+    security_opt: *reads-host-files
     stop_grace_period: 30s
 
 networks:

@@ -113,7 +113,7 @@ For Temporal's HTTP API:
 For the Web UI at http://127.0.0.1:8080, the user is admin, and this command shows the password:
   grep WEB_UI_PASSWORD= $(quoted "$root/.env")
 
-Next: docker compose up --build --detach || docker compose logs setup files temporal-schema
+Next: docker compose up --build --detach || docker compose logs setup files temporal-schema temporal-namespace
 END
 }
 

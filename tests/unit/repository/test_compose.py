@@ -219,3 +219,30 @@ def test_the_one_shot_registers_the_search_attributes_of_the_workflow() -> None:
     names = re.search(r"^for name in (.*); do$", script, re.MULTILINE)
     assert names is not None
     assert names[1].split() == [key.name for key in search_attributes.ALL]
+
+
+@pytest.mark.parametrize("name", [name for name in SERVICES if "temporalio/" in SERVICES[name]["image"]])
+def test_temporal_s_programs_reach_each_other_without_the_host_s_proxy(name: str) -> None:
+    """Compose gives a container each proxy variable of ~/.docker/config.json that its service does not set."""
+    variables = environment_of(name)
+    assert (variables.get("NO_PROXY"), variables.get("no_proxy")) == ("*", "*")
+
+
+@EACH
+def test_files_of_the_host_are_readable_under_selinux(name: str) -> None:
+    """Podman does not relabel a bind mount, and a new label would change the user's kubeconfig for every program."""
+    service = SERVICES[name]
+    volumes = service.get("volumes", [])
+    binds = [each for each in volumes if isinstance(each, dict) or each.startswith((".", "/", "$"))]
+    assert ("label=disable" in service.get("security_opt", [])) == bool(binds)
+
+
+def test_the_hint_shows_the_log_of_every_job_that_the_worker_waits_for() -> None:
+    def jobs_before(name: str) -> set[str]:
+        needs = SERVICES[name].get("depends_on", {})
+        jobs = {each for each, how in needs.items() if how["condition"] == "service_completed_successfully"}
+        return jobs.union(*map(jobs_before, needs))
+
+    for file in ("docker-compose.yml", "deploy/compose/create-env.sh"):
+        (named,) = re.findall(r"\|\| docker compose logs (.*)", (ROOT / file).read_text())
+        assert set(named.split()) == jobs_before("worker")
