@@ -93,6 +93,10 @@ spec:
     - ports:
         - {port: 53, protocol: UDP}
         - {port: 53}
+        - {port: 5353, protocol: UDP} # the DNS pods of OpenShift
+        - {port: 5353}
+        - {port: 8053, protocol: UDP} # the DNS pods of Gardener
+        - {port: 8053}
         - {port: 443} # API server, notifications
         - {port: 4318} # traces
         - {port: 6443} # API server

@@ -37,10 +37,11 @@ _BY_SHELL = (
     'for file; do [ ! -e "$file" ] || while IFS= read -r line || [ -n "$line" ]; do printf "%s\\n" "$line"; done'
     ' <"$file" || exit; done'
 )
-_FURTHER_TOOLS = (
+FURTHER_TOOLS = (
     "etcdctl",
     "cat",
     "chmod",
+    "chown",
     "cp",
     "cut",
     "date",
@@ -50,8 +51,11 @@ _FURTHER_TOOLS = (
     "id",
     "ls",
     "md5sum",
+    "sync",
     "tail",
     "touch",
+    "tr",
+    "wc",
 )
 _HAS_TOOLS = (
     'for tool; do command -v "$tool" || exit; done; command -v etcdutl || etcdctl version | grep " 3.[45]."'
@@ -197,7 +201,7 @@ async def read_pod_needs(tools: Toolbox, observed: Observation) -> tuple[list[Re
 async def has_utility_tools(cluster: AdminCluster, namespace: str, pod: str, container: str) -> bool:
     """Whether a running container is known to have every program that our commands need."""
     with suppress(NotStarted, OutcomeUnknown):
-        command = ReadOnly(["/bin/sh", "-c", _HAS_TOOLS, "sh", *TOOLS, *_FURTHER_TOOLS])
+        command = ReadOnly(["/bin/sh", "-c", _HAS_TOOLS, "sh", *TOOLS, *FURTHER_TOOLS])
         return not (await cluster.execute(namespace, pod, container, command, seconds=READ_SECONDS)).exit_code
     return False
 

@@ -39,6 +39,10 @@ data: {{- toYaml $settings | nindent 2 }}
   {{- if eq $object.kind "Deployment" }}
     {{- /* Restart the Pods when a setting changes. */}}
     {{- $_ := set $object.spec.template.metadata "annotations" (dict "replace-etcd/settings" (toJson $settings | sha256sum)) }}
+    {{- /* OpenShift assigns a group of the namespace's range, and refuses any other. */}}
+    {{- if $.Capabilities.APIVersions.Has "security.openshift.io/v1" }}
+      {{- $_ := unset $object.spec.template.spec.securityContext "fsGroup" }}
+    {{- end }}
     {{- $pod := mergeOverwrite $object.spec.template.spec $.Values.pod }}
     {{- range $pod.containers }}
       {{- $_ := set . "image" ($.Values.image | default .image) }}

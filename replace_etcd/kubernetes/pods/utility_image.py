@@ -123,20 +123,28 @@ def utility_image_fields(
     template, product = stateful_set.template, recognise(stateful_set, container)[0].name
     has_usual_name = stateful_set.name == settings.stateful_set
     is_of_vendor = product == KUBECEPTION or (has_usual_name and not product)
-    # If the template sets no user, the vendor's etcd and utility images share one, and other etcd images run as root.
+    # If no user is known, the vendor's etcd and utility images share one, and other etcd images run as root.
     is_set = "utility_image" in settings.model_fields_set
     is_own = has_tools and not is_set
-    contexts = security_contexts(template.security_context, container, as_root=not (is_of_vendor or is_own))
+    users = [_user_of(pod, container.name) for pod in pods]
+    user = next((user for user in users if user is not None), ROOT)
+    as_root = user == ROOT and not (is_of_vendor or is_own)
+    contexts = security_contexts(template.security_context, container, as_root=as_root)
     image = settings.utility_image if is_set else container.image if is_own else PUBLIC_UTILITY_IMAGE
-    # A kubelet reports the user of a container from Kubernetes 1.33 on.
-    users = [pod.container(container.name).user for pod in pods]
     return {
         "utility_image": "" if is_of_vendor else image,
         "security_contexts": contexts if any(contexts.values()) else {},
         "pod_fields": spec_of_utility(template),
-        "image_user": next((user for user in users if user is not None), ROOT),
+        "image_user": user,
         "pod_labels": pod_labels(stateful_set, policies),
     }
+
+
+def _user_of(pod: Pod, container: str) -> int | None:
+    """Return a container's user: as the kubelet reports it, from Kubernetes 1.33 on, or else as it was admitted."""
+    admitted = pod.security_context.with_fields(pod.find_container(container).security_context.json)
+    reported = pod.container(container).user
+    return admitted.user if reported is None else reported
 
 
 async def smallest_admitted(

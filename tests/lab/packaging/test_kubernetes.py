@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import re
 import shlex
 import subprocess
@@ -14,6 +15,7 @@ from typing import Any
 import pytest
 import yaml
 
+from lab.binaries import control_plane_folder
 from lab.pki import AdminPki
 from replace_etcd import __version__
 from replace_etcd.api.settings import ApiSettings
@@ -112,6 +114,46 @@ def test_the_chart_follows_its_values() -> None:
     assert "TEMPORAL_ADDRESS" not in settings
     volumes = found["Deployment", "replace-etcd-worker"]["spec"]["template"]["spec"]["volumes"]
     assert {"name": "snapshots", "persistentVolumeClaim": {"claimName": "kept"}} in volumes
+
+
+@pytest.mark.needs("helm")
+@pytest.mark.parametrize(("api", "group"), [("security.openshift.io/v1", None), ("v1", 10001)])
+def test_the_chart_leaves_the_group_to_openshift(api: str, group: int | None) -> None:
+    """`restricted-v2` refuses a user or a group outside the namespace's range, and assigns both itself."""
+    values = ["--set", "namespaces={etcd},api=true", "--api-versions", api]
+    command = ["helm", "template", "any", ROOT / "deploy" / "helm", *values]
+    text = subprocess.run(command, capture_output=True, text=True, check=True, timeout=120).stdout
+    assert groups_in(text) == {"replace-etcd-worker": group, "replace-etcd-api": None}
+    assert "runAsUser" not in text
+
+
+@pytest.mark.needs("kubectl")
+def test_a_component_leaves_the_group_to_openshift(tmp_path: Path) -> None:
+    base = os.path.relpath(FOLDER, tmp_path)
+    overlay = {"resources": [base], "components": [f"{base}/with/openshift"]}
+    (tmp_path / "kustomization.yaml").write_text(yaml.safe_dump(overlay))
+    command = [control_plane_folder() / "kubectl", "kustomize", tmp_path]
+    text = subprocess.run(command, capture_output=True, text=True, check=True, timeout=120).stdout
+    assert groups_in(text) == {"replace-etcd-worker": None}
+
+
+def groups_in(manifests: str) -> dict[str, int | None]:
+    """Return the `fsGroup` of each Deployment."""
+    return {
+        one["metadata"]["name"]: one["spec"]["template"]["spec"]["securityContext"].get("fsGroup")
+        for one in yaml.safe_load_all(manifests)
+        if one and one["kind"] == "Deployment"
+    }
+
+
+@pytest.mark.parametrize("file", ["worker.yaml", "api/api.yaml"])
+@pytest.mark.parametrize("port", [53, 5353, 8053], ids=["usual", "OpenShift", "Gardener"])
+def test_the_pods_may_reach_the_port_of_the_dns_pods(file: str, port: int) -> None:
+    """A NetworkPolicy applies after the Service has translated port 53."""
+    objects = yaml.safe_load_all((FOLDER / file).read_text())
+    (policy,) = [one for one in objects if one["kind"] == "NetworkPolicy"]
+    ports = [each for rule in policy["spec"]["egress"] for each in rule["ports"]]
+    assert {each.get("protocol", "TCP") for each in ports if each["port"] == port} == {"TCP", "UDP"}
 
 
 def dry_run(*options: str) -> tuple[dict[str, Json], str]:

@@ -1,6 +1,7 @@
 """The utility Pod's manifest, its placement on the failed pod's node, and the messages if it cannot start."""
 
 import os
+import re
 import signal
 import subprocess
 from collections.abc import AsyncIterator
@@ -18,15 +19,18 @@ from replace_etcd.kubernetes.objects import Container, Node, Pod, PodSecurityCon
 from replace_etcd.kubernetes.pods.lifecycle import obstacle_of
 from replace_etcd.kubernetes.pods.utility_image import security_contexts
 from replace_etcd.kubernetes.pods.utility_pod import SLEEP_UNTIL_TERM, utility_pod, where_to_copy
+from replace_etcd.kubernetes.pods.wipe import TOOLS
 from replace_etcd.models.errors import NotYet
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Verdict
 from replace_etcd.models.steps import Fence, StepInput
+from replace_etcd.observation.files import FURTHER_TOOLS
 from replace_etcd.preflight.facts import Manifest, PodNeeds, ReplicaNode
 from replace_etcd.preflight.pods.utility_image import check_image_on_node
 from replace_etcd.settings import PUBLIC_UTILITY_IMAGE, Settings
 from tests.support.doubles.ready_pods import Cluster
 from tests.support.doubles.stateful_sets import stateful_set
+from tests.support.repository.documents import page
 from tests.support.scripted.script import TARGET
 from workflows.engine.errors import failure_of
 
@@ -151,3 +155,43 @@ def test_a_pod_that_waits_for_its_volumes_names_its_secrets() -> None:
 def test_remedy_for_the_vendors_default_image_names_the_tag_first() -> None:
     remedy = where_to_copy(Settings().utility_image)
     assert "gcr.io/gke-on-prem-release/etcd-util:VERSION of your cluster" in remedy.action
+
+
+UID_OF_THE_NAMESPACE = 1000660000
+
+
+@pytest.mark.parametrize(
+    ("pod", "user"),
+    [
+        (
+            {
+                "spec": {
+                    "containers": [{"name": "etcd", "securityContext": {"runAsUser": UID_OF_THE_NAMESPACE}}]
+                }
+            },
+            UID_OF_THE_NAMESPACE,
+        ),
+        (
+            {
+                "spec": {
+                    "securityContext": {"runAsUser": UID_OF_THE_NAMESPACE},
+                    "containers": [{"name": "etcd"}],
+                }
+            },
+            UID_OF_THE_NAMESPACE,
+        ),
+        ({"status": {"containerStatuses": [{"name": "etcd", "user": {"linux": {"uid": 1001}}}]}}, 1001),
+        ({"status": {"containerStatuses": [{"name": "etcd", "user": {"linux": {"uid": 0}}}]}}, 0),
+        ({}, 0),
+    ],
+)
+def test_pod_has_the_user_that_etcd_has_got_although_the_template_names_none(pod, user):
+    """OpenShift's `restricted-v2` gives each container a user of the namespace's range, and refuses any other."""
+    fields = PodNeeds().target_fields(Manifest(stateful_set("db"), "etcd"), [Pod(pod)], Settings())
+    spec = spec_of(**fields)
+    assert spec["containers"][0]["securityContext"] == {"runAsUser": user}
+
+
+def test_manual_names_every_program_that_an_image_is_asked_for():
+    named = page("team/restricted-clusters").partition("The image needs")[2]
+    assert set(re.findall(r"`(\w+)`", named)) == {*TOOLS, *FURTHER_TOOLS, "etcdutl"}
