@@ -35,8 +35,10 @@ from replace_etcd.kubernetes.objects import Node, Pod
 from replace_etcd.kubernetes.placement import nodes
 from replace_etcd.kubernetes.pods.next_volume import NextVolume
 from replace_etcd.kubernetes.waits import until_gone, wait_for
+from replace_etcd.membership.failed_pod_stop import must_lose_nothing_by_deletion
 from replace_etcd.models.errors import NotYet, PreconditionFailed, VolumeTaken
 from replace_etcd.models.failure import Failure
+from replace_etcd.models.record import StopEffect
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.steps import LeftInPlace, NodeDownInput, StepInput, StepResult
 from replace_etcd.models.target import ReplacementTarget
@@ -261,6 +263,7 @@ class VolumeClaimActivities(Activities):
                 await keep_volume(self._tools, attempt, target.volume_to_leave, claim_name, target.node)
                 if target.trial_claim:
                     await trial.pass_on()
+                await must_lose_nothing_by_deletion(self._tools, attempt, target)
                 await guarded_delete(self._tools, attempt, CLAIM, claim)
             elif target.trial_claim and not (claim and claim.volume_name):
                 await trial.pass_on()  # an interrupted run has deleted the old claim
@@ -271,7 +274,9 @@ class VolumeClaimActivities(Activities):
             if target.trial_claim:
                 # Wait until the trial's objects are gone, and release any other volume that it has reserved.
                 await trial.discard()
-        left = f"PersistentVolume {target.volume_to_leave} on {target.node} is kept, with the old data"
+            has_run_hook = attempt.record.stop_effects.get(target.replica) is StopEffect.HOOK
+        data = "but a preStop hook may have deleted the old data" if has_run_hook else "with the old data"
+        left = f"PersistentVolume {target.volume_to_leave} on {target.node} is kept, {data}"
         return LeftInPlace.of(left, note=f"{target.replica} is on {node} now, with a new volume")
 
     async def _must_have_no_member(self, target: ReplacementTarget) -> None:

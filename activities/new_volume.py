@@ -25,6 +25,7 @@ from replace_etcd.kubernetes.pods.volume_trial import (
     trial_claim,
     volume_trial_pod,
 )
+from replace_etcd.membership.failed_pod_stop import must_lose_nothing_by_hook
 from replace_etcd.models.errors import Forbidden, Invalid, NotYet, PreconditionFailed
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.plan import Verdict
@@ -66,6 +67,8 @@ class NewVolumeActivities(Activities):
         target = input.target
         cluster = self._tools.cluster
         async with fenced(self._tools, input) as attempt:
+            if target.moves_on_request or target.is_removed:  # otherwise `watch_failed_member` does this
+                await must_lose_nothing_by_hook(self._tools, target)
             trial = NextVolume(self._tools, attempt, target)
             stateful_set = await read_stateful_set(self._tools, target)
             planned = new_pod(stateful_set, target.replica)

@@ -238,7 +238,7 @@ class NodeActivities(Activities):
         probe is needed. Raises `Recovered` if the member answers, and `PreconditionFailed` if a survivor fails.
         """
         target = input.target
-        if not target.is_stopped_before_removal and target.data_volume.outlives_pod:
+        if not target.is_stopped_before_removal:
             await must_lose_nothing_by_hook(self._tools, target)
         left = await seconds_to_watch(self._tools, input, began=time.monotonic()) - LEFT_TO_EVICTION_SECONDS
         if target.is_proved_wrong:

@@ -24,6 +24,7 @@ from replace_etcd.kubernetes.edits.stateful_set import (
     read_stateful_set,
 )
 from replace_etcd.kubernetes.objects import Pod, StatefulSet
+from replace_etcd.membership.failed_pod_stop import must_lose_nothing_by_deletion
 from replace_etcd.models.errors import NotYet, PreconditionFailed
 from replace_etcd.models.steps import LeftInPlace, StepInput, StepResult
 from replace_etcd.models.target import ReplacementTarget
@@ -80,6 +81,7 @@ class ReplicaPodActivities(Activities):
             if pod is None or _is_successor(pod, target):
                 pod = await unpin_when_created(self._tools, attempt, target)
             if not _is_successor(pod, target):
+                await must_lose_nothing_by_deletion(self._tools, attempt, target)
                 await self._must_have_no_member(target, pod)
                 grace = self._tools.settings.eviction_grace_seconds
                 await recreate_on_node(self._tools, attempt, target, pod, grace=grace)

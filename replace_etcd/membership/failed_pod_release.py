@@ -1,8 +1,11 @@
 """Decides whether a rollback may let the failed member's pod start again, after `failed_pod_stop.py` has let it stop.
 
 What a preStop hook has left on the volume is not known, even if the hook has failed. And a start script may delete the
-data, above all that of a member that is not listed. So the pod stays stopped after a hook, and if a start script would
-find no member or unproved data. The record then stays for the next `start`.
+data, above all that of a member that is not listed. So the pod stays stopped after a hook, on unproved data, and unless
+etcd is seen to list the member. The record then stays for the next `start`.
+
+An etcd without a quorum lists nothing, and needs the member. There the pod starts if no hook has run: this run has
+removed nothing, and has compared the data.
 """
 
 from contextlib import suppress
@@ -12,12 +15,15 @@ from replace_etcd.diagnosis.evidence.unfinished_run import remedy_to_continue
 from replace_etcd.etcd.command_results import answer_of
 from replace_etcd.etcd.etcdctl import belongs_to
 from replace_etcd.etcd.removal import is_listed
+from replace_etcd.etcd.serving import read_serving
 from replace_etcd.etcd.survivors import Survivors
-from replace_etcd.kubernetes.cluster import POD
+from replace_etcd.kubernetes.cluster import POD, STATEFUL_SET
 from replace_etcd.kubernetes.deletion import why_deleted
 from replace_etcd.kubernetes.edits.stopped_pod import STOP_SECONDS, has_finalizer, is_kept_stopped
 from replace_etcd.kubernetes.objects import Pod
+from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.kubernetes.waits import wait_for
+from replace_etcd.membership.stop_hooks import read_hooks
 from replace_etcd.models.errors import NotYet
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.record import StopEffect
@@ -49,11 +55,13 @@ async def _why_not_started(
     if not _is_kept_from_starting(target, pod):
         return None
     # A container can start just before the deletion, and then runs its hook although the record does not say so.
-    has_hook = pod is not None and any(container.pre_stop for container in pod.all_containers)
-    if effect is None and (target.is_removed or not has_hook):
+    if effect is None and (target.is_removed or not await _has_harmful_hook(tools, target, pod)):
         return None
-    has_member = await _has_member(tools, target) if await _hook_has_ended(tools, target) else None
-    if effect in (None, StopEffect.START_SCRIPT) and has_member is not False:
+    is_settled = effect is StopEffect.START_SCRIPT or await _hook_has_ended(tools, target)
+    has_member = await _has_member(tools, target) if is_settled else None
+    if effect in (None, StopEffect.START_SCRIPT) and has_member:
+        return None
+    if effect is StopEffect.START_SCRIPT and has_member is None and await _has_lost_quorum(tools, target):
         return None
     replica = target.replica
     member = {
@@ -75,6 +83,21 @@ def _is_kept_from_starting(target: ReplacementTarget, pod: Pod | None) -> bool:
     if target.procedure.keeps_pod_stopped:
         return pod is not None and pod.is_terminating and has_finalizer(pod)
     return pod is None or pod.is_terminating or not pod.node_name
+
+
+async def _has_harmful_hook(tools: Toolbox, target: ReplacementTarget, pod: Pod | None) -> bool:
+    """Judge the stopped pod. After an eviction that pod is gone, so its successor or the template stands for it."""
+    stateful_set = await tools.cluster.get(STATEFUL_SET, target.stateful_set, target.user_cluster)
+    if stateful_set is None:
+        return False
+    pod = pod or new_pod(stateful_set, target.replica)
+    return bool((await read_hooks(tools, target, stateful_set, pod)).removing_hooks)
+
+
+async def _has_lost_quorum(tools: Toolbox, target: ReplacementTarget) -> bool:
+    """Whether a member answers, and none follows a leader. Silence alone may be the worker's own network."""
+    serving = await read_serving(tools, target)
+    return bool(serving.health.statuses) and not serving.pods
 
 
 async def _hook_has_ended(tools: Toolbox, target: ReplacementTarget) -> bool:

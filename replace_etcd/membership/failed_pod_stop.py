@@ -2,16 +2,20 @@
 
 A running container runs its preStop hook, which may remove the member, delete the data, or leave a file for which the
 next start deletes the data. And a start script that had been quiet runs again in the next pod. The guard does not try
-to understand such scripts. It compares the data with the survivors' data *before* the stop, and the record notes what
+to predict such scripts. It compares the data with the survivors' data *before* the stop, and the record notes what
 the stop has set off, so that `failed_pod_release.py` can keep the next pod from starting.
 
 A container in a crash loop runs no hook during its back-off, and has run its start script many times already. So that
 pod is stopped during a back-off, and needs no comparison.
+
+On a hostPath, and on a volume that the member leaves, the pod is deleted only after the removal. There only a hook that
+may delete files matters.
 """
 
-import re
+import posixpath
 from contextlib import suppress
 from datetime import datetime, timedelta
+from typing import NamedTuple
 
 from replace_etcd.diagnosis.advice.whose_data import remedy_to_give_up
 from replace_etcd.etcd.equality import compare_pods
@@ -22,18 +26,21 @@ from replace_etcd.kubernetes.cluster import POD
 from replace_etcd.kubernetes.edits.stateful_set import read_stateful_set
 from replace_etcd.kubernetes.objects import Container, ContainerStatus, NotFound, Pod
 from replace_etcd.kubernetes.pods import trial_pod
+from replace_etcd.kubernetes.shapes.known_shapes import FILES_OF_SCRIPTS, REMOVAL_MARKER
 from replace_etcd.kubernetes.waits import wait_for
-from replace_etcd.membership.stop_hooks import read_hooks
+from replace_etcd.membership.stop_hooks import may_run_hook, read_hooks
 from replace_etcd.models import changed
 from replace_etcd.models.errors import Forbidden, NotSent, NotStarted, NotYet, PreconditionFailed
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.large_database import is_hashed_quickly
 from replace_etcd.models.record import StopEffect
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.observation.planned import with_own_volume
 from replace_etcd.observation.replica import now_of
 from replace_etcd.observation.value import Compared
 from replace_etcd.preflight import history
+from replace_etcd.preflight.trials.utility_pod import list_volume
 from replace_etcd.record.fence import Attempt
 from replace_etcd.recovery.restore.only_copy import JudgedVolume, compare_with_survivors
 from replace_etcd.steps.step import report_progress
@@ -41,11 +48,14 @@ from replace_etcd.steps.toolbox import Toolbox
 
 SHORT_RUN = timedelta(seconds=30)
 """A restarted container that has run for less than this may still be in a crash loop."""
-FIRST_BACK_OFF = timedelta(seconds=10)
-TIME_TO_STOP = timedelta(seconds=4)
-"""So much of a back-off must be left for the deletion to reach the kubelet before the next start."""
 BACK_OFF_WAIT_SECONDS = 30.0
-_BACK_OFF = re.compile(r"back-off (?:(\d+)m)?(\d+)s")
+
+
+class _Hook(NamedTuple):
+    """A preStop hook that a stop would run now, and that is not known to be harmless."""
+
+    does: str
+    may_delete: bool
 
 
 async def must_lose_nothing_by_stop(tools: Toolbox, attempt: Attempt, target: ReplacementTarget) -> None:
@@ -66,64 +76,62 @@ async def must_lose_nothing_by_stop(tools: Toolbox, attempt: Attempt, target: Re
     await attempt.write_down(stop_effects=attempt.record.stop_effects | effects)
 
 
-async def must_lose_nothing_by_hook(tools: Toolbox, target: ReplacementTarget) -> None:
-    """For a pod that is deleted only after the removal, and whose hook could then delete data that is to be kept."""
-    failed, hook = await _next_with_script(tools, target, besides={}) or (target, "")
-    if hook:
-        await _judge_data(tools, failed, hook)
+async def must_lose_nothing_by_hook(tools: Toolbox, target: ReplacementTarget) -> bool:
+    """Raise `PreconditionFailed` if a hook could delete data that is to be kept; return whether such a hook would run.
+
+    For a pod that is deleted only after the removal. A call before the removal refuses while a rollback is possible.
+    """
+    pod = await _planned_pod(tools, target) if target.data_volume.outlives_pod else None
+    if hook := pod and await _harmful_hook(tools, target, pod, only_deleting=True):
+        await _judge_data(tools, target, hook)
+    return bool(hook)
+
+
+async def must_lose_nothing_by_deletion(tools: Toolbox, attempt: Attempt, target: ReplacementTarget) -> None:
+    """Repeat `must_lose_nothing_by_hook` right before the deletion, because a back-off ends; note a hook that runs."""
+    if await must_lose_nothing_by_hook(tools, target):
+        await attempt.write_down(stop_effects=attempt.record.stop_effects | {target.replica: StopEffect.HOOK})
 
 
 async def _next_with_script(
     tools: Toolbox, target: ReplacementTarget, *, besides: dict[str, StopEffect]
-) -> tuple[ReplacementTarget, str] | None:
-    """Return a failed member whose stop would now set off a script, and what its harmful hook does, if it has one."""
+) -> tuple[ReplacementTarget, _Hook | None] | None:
+    """Return a failed member whose stop would now set off a script, and its harmful hook, if it has one."""
     for failed in target.each_replica:
-        if failed.replica in besides or not failed.node_ready:
+        if failed.replica in besides or not (pod := await _planned_pod(tools, failed)):
             continue
-        pod = await tools.cluster.get(POD, failed.replica, failed.user_cluster)
-        if pod is None or pod.uid != failed.pod_uid or pod.is_terminating:
-            continue
-        if hook := await _harmful_hook(tools, failed, pod):
+        hook = await _harmful_hook(tools, failed, pod)
+        if hook or _restarts_script(failed, pod, now_of(tools.cluster)):
             return failed, hook
-        if _restarts_script(failed, pod, now_of(tools.cluster)):
-            return failed, ""
     return None
 
 
-async def _harmful_hook(tools: Toolbox, target: ReplacementTarget, pod: Pod) -> str:
-    """Return what a hook does that the stop would run, unless the hook is known to be harmless."""
-    hooked = [container.name for container in pod.all_containers if container.pre_stop]
+async def _planned_pod(tools: Toolbox, target: ReplacementTarget) -> Pod | None:
+    """Return the pod of the plan, unless that pod is stopping already, or has no kubelet to run its scripts."""
+    pod = await tools.cluster.get(POD, target.replica, target.user_cluster) if target.node_ready else None
+    return pod if pod and pod.uid == target.pod_uid and not pod.is_terminating else None
 
-    def may_run_hook(found: Pod | None) -> bool:
-        return found is not None and any(
-            _may_run(found.container(name), now_of(tools.cluster)) for name in hooked
-        )
 
-    if not may_run_hook(pod):
-        return ""
-    hooks = (await read_hooks(tools, target, await read_stateful_set(tools, target), pod)).removing_hooks
-    if hooks and any(_is_crashing(pod.container(name), now_of(tools.cluster)) for name in hooked):
+async def _harmful_hook(
+    tools: Toolbox, target: ReplacementTarget, pod: Pod, *, only_deleting: bool = False
+) -> _Hook | None:
+    """Return a hook that the stop would run. For a container that crashes, first wait for a back-off."""
+
+    def runs_no_hook(found: Pod | None) -> bool:
+        return not may_run_hook(found, now_of(tools.cluster))
+
+    if runs_no_hook(pod):
+        return None
+    effects = await read_hooks(tools, target, await read_stateful_set(tools, target), pod)
+    if not (hooks := effects.deleting_hooks or ([] if only_deleting else effects.removing_hooks)):
+        return None
+    hooked = [pod.container(container.name) for container in pod.all_containers if container.pre_stop]
+    if any(_is_crashing(status, now_of(tools.cluster)) for status in hooked):
         with suppress(NotYet):
-            place, until = (
-                (POD, pod.name, pod.namespace),
-                f"{pod.name} is in a back-off, where it runs no hook",
-            )
-            await wait_for(tools, place, lambda found: not may_run_hook(found), until, BACK_OFF_WAIT_SECONDS)
-            return ""
-    return next(iter(hooks), "")
-
-
-def _may_run(status: ContainerStatus, now: datetime) -> bool:
-    """Whether the container runs, or the kubelet may start it again within `TIME_TO_STOP`."""
-    ended = status.last_termination.finished_at
-    if status.is_running or ended is None:
-        return status.is_running
-    if stated := _BACK_OFF.search(status.waiting.message):
-        return ended + timedelta(minutes=int(stated[1] or 0), seconds=int(stated[2])) - now < TIME_TO_STOP
-    if status.waiting.reason in trial_pod.START_FAILURES:
-        return False
-    # The first restart follows at once.
-    return not status.restarts or ended + FIRST_BACK_OFF - now < TIME_TO_STOP
+            until = f"{pod.name} is in a back-off, where it runs no hook"
+            await wait_for(tools, (POD, pod.name, pod.namespace), runs_no_hook, until, BACK_OFF_WAIT_SECONDS)
+            return None
+    return _Hook(hooks[0], may_delete=bool(effects.deleting_hooks))
 
 
 def _is_crashing(status: ContainerStatus, now: datetime) -> bool:
@@ -145,16 +153,17 @@ def _shares_volume(container: Container, etcd: Container, pod: Pod) -> bool:
     return bool(lasting & {mount.name for mount in container.mounts} & {mount.name for mount in etcd.mounts})
 
 
-async def _judge_data(tools: Toolbox, target: ReplacementTarget, hook: str) -> StopEffect:
+async def _judge_data(tools: Toolbox, target: ReplacementTarget, hook: _Hook | None) -> StopEffect:
     """Refuse if the volume has writes that the survivors lack; with a `hook`, unless the opposite is proved.
 
+    A hook that may delete files is also refused if the volume has files that are not etcd's.
     Without a hook the stop itself deletes nothing, and the wipe keeps what is not proved.
     """
     if target.source:
         return StopEffect.HOOK if hook else StopEffect.START_SCRIPT
     if not hook and target.is_removed:  # no rollback starts a pod without a member
         return StopEffect.START_SCRIPT
-    found = await _compare(tools, target)
+    found, others = await _compare(tools, target, lists_files=bool(hook and hook.may_delete))
     comparison = found.comparison
     history.must_not_be_only_copy(target, Compared(comparison, *found.descriptions))
     is_proved = comparison.is_one_history and not comparison.has_more(target.replica)
@@ -164,12 +173,23 @@ async def _judge_data(tools: Toolbox, target: ReplacementTarget, hook: str) -> S
             if is_proved or not found.has_remains
             else StopEffect.SCRIPT_ON_UNPROVED_DATA
         )
-    if found.has_remains and (
-        objection := await _objection_to_loss(tools, target, comparison, is_proved=is_proved)
-    ):
-        cause = f"{target.replica} is not stopped, because its preStop hook {hook}"
+    objection = _objection_to_files(target, others)
+    if found.has_remains and not objection:
+        objection = await _objection_to_loss(tools, target, comparison, is_proved=is_proved)
+    if objection:
+        cause = f"{target.replica} is not stopped, because its preStop hook {hook.does}"
         raise PreconditionFailed(Failure.of(cause, objection))
     return StopEffect.HOOK
+
+
+def _objection_to_files(target: ReplacementTarget, others: list[str]) -> Failure | None:
+    if not others:
+        return None
+    move = Remedy.of(f"move those files off {target.data_volume}").then_start_again()
+    return Failure(
+        cause=f"that hook could delete files that are not etcd's: {', '.join(others)}",
+        remedies=[move, remedy_to_give_up(target.survivors[0].pod)],
+    )
 
 
 async def _objection_to_loss(
@@ -184,8 +204,10 @@ async def _objection_to_loss(
     return history.objection_to_deletion(target, await compare_pods(tools, target, pods_of_survivors(target)))
 
 
-async def _compare(tools: Toolbox, target: ReplacementTarget) -> JudgedVolume:
-    """Compare the volume with the survivors in a trial Pod, beside the member's own pod."""
+async def _compare(
+    tools: Toolbox, target: ReplacementTarget, *, lists_files: bool
+) -> tuple[JudgedVolume, list[str]]:
+    """Compare the volume with the survivors in a trial Pod, and with `lists_files` name the volume's other files."""
     report_progress(f"comparing the data of {target.replica} with the survivors' data before its stop")
     await trial_pod.delete_left_over(tools, trial_pod.trial_pod_name(tools.settings), target.user_cluster)
     try:
@@ -193,14 +215,23 @@ async def _compare(tools: Toolbox, target: ReplacementTarget) -> JudgedVolume:
         own = await with_own_volume(tools, target) if is_other else target
         own = changed(own, volume_to_leave="", utility_node="")  # unlike the utility Pod of a move
         if not trial_pod.can_mount_volume(own):
-            return _unknown(f"no second pod can mount {own.data_volume}")
+            return _unknown(f"no second pod can mount {own.data_volume}"), []
         async with trial_pod.started(tools, trial_pod.trial_pod(own, tools.settings)) as pod:
             trial_pod.must_run(pod)
-            return await compare_with_survivors(tools, own, pod)
+            others = await _other_files(tools, own, pod) if lists_files else []
+            return await compare_with_survivors(tools, own, pod), others
     except NotSent:
         raise
     except (NotFound, NotYet, NotStarted, Forbidden) as error:
-        return _unknown(str(error))
+        return _unknown(str(error)), []
+
+
+async def _other_files(tools: Toolbox, target: ReplacementTarget, pod: Pod) -> list[str]:
+    """Return the largest entries of the volume that neither etcd nor a known script has written."""
+    contents = await list_volume(tools, target, pod)
+    of_scripts = (*FILES_OF_SCRIPTS, REMOVAL_MARKER)
+    beside = [name for name, _ in contents.staying.largest if posixpath.basename(name) not in of_scripts]
+    return [*(name for name, _ in contents.moved.largest), *beside]
 
 
 def _unknown(why: str) -> JudgedVolume:

@@ -20,7 +20,7 @@ from replace_etcd.kubernetes.edits.stateful_set import has_other_revision, pods_
 from replace_etcd.kubernetes.objects import Pod, StatefulSet
 from replace_etcd.kubernetes.pods.new_pod import as_admitted, new_pod, try_admission
 from replace_etcd.kubernetes.shapes.pod_template import memory_limit
-from replace_etcd.membership.stop_hooks import read_hooks
+from replace_etcd.membership.stop_hooks import may_run_hook, read_hooks
 from replace_etcd.membership.stop_rules import why_hook_removes
 from replace_etcd.membership.successors import Start, why_successors_are_refused, why_successors_cannot_start
 from replace_etcd.models import changed
@@ -29,6 +29,7 @@ from replace_etcd.models.plan import Check, Impact
 from replace_etcd.models.recovery import Procedure, RecoveryTarget
 from replace_etcd.models.remedy import START_AGAIN, Remedy
 from replace_etcd.models.repair import Repair
+from replace_etcd.observation.replica import now_of
 from replace_etcd.observation.value import Observation
 from replace_etcd.recovery.answers import read_stateful_set
 from replace_etcd.recovery.volumes import in_place
@@ -135,11 +136,13 @@ async def why_not_all_can_stop(tools: Toolbox, target: RecoveryTarget, *, has_qu
     stateful_set = await read_stateful_set(tools, target)
     pods = await pods_of(tools, stateful_set)
     running = [name for name in _running(target, pods) if not await in_place.is_stopped(tools, target, name)]
-    if not (running and stateful_set.replicas):  # an earlier attempt may have begun the stop
+    if not stateful_set.replicas:  # an earlier attempt may have begun the stop
         return None
     serves = has_quorum and len(running) >= quorum(target.voters)
-    if serves and (failure := await _why_hooks_end_old_cluster(tools, target, stateful_set, pods)):
+    if failure := await _why_hooks_cost_data(tools, target, stateful_set, pods, serves=serves):
         return failure
+    if not running:
+        return None
     repair = target.repair or Repair(sentence="")
     return await why_successors_cannot_start(
         tools,
@@ -151,25 +154,39 @@ async def why_not_all_can_stop(tools: Toolbox, target: RecoveryTarget, *, has_qu
     )
 
 
-async def _why_hooks_end_old_cluster(
-    tools: Toolbox, target: RecoveryTarget, stateful_set: StatefulSet, pods: Sequence[Pod]
+async def _why_hooks_cost_data(
+    tools: Toolbox, target: RecoveryTarget, stateful_set: StatefulSet, pods: Sequence[Pod], *, serves: bool
 ) -> Failure | None:
-    """Return a failure if the hooks would remove their members from a serving etcd, and may then delete their data.
+    """Return a failure if the stop would run a hook that may delete files, or that removes a member which `serves`.
 
-    A recovery undoes only what the known scripts do. After a renaming, it ends etcd before the hooks run.
+    A recovery undoes the removals of the known scripts. After a renaming, it ends etcd before the hooks run.
     """
-    if target.has_start_scripts or target.renaming or target.keeps_pods or not target.has_pre_stop_hook:
-        return None
-    for pod in pods:
-        if REMOVES in (await read_hooks(tools, target, stateful_set, pod)).removing_hooks:
-            cause = (
-                f"the preStop hook of {pod.name} {REMOVES}, and no rollback could undo what that hook does"
-            )
-            remedy = Remedy.of("take the hook out of the pod template, with updateStrategy OnDelete")
-            return Failure(
-                cause=cause, remedies=[remedy.then("replace the members one at a time").then_start_again()]
-            )
+    is_removal_final = serves and not (target.has_start_scripts or target.renaming or target.keeps_pods)
+    reachable = {member.pod for member in target.members if not member.lost_node}
+    for pod in pods if target.has_pre_stop_hook else ():
+        is_stopping = pod.is_terminating or in_place.has_stop_image(target.container, pod)
+        if pod.name not in reachable or is_stopping or not may_run_hook(pod, now_of(tools.cluster)):
+            continue
+        hooks = await read_hooks(tools, target, stateful_set, pod)
+        removes = is_removal_final and REMOVES in hooks.removing_hooks
+        if removes or hooks.deleting_hooks:
+            does = REMOVES if removes else hooks.deleting_hooks[0]
+            cause = f"the preStop hook of {pod.name} {does}, and no rollback could undo what that hook does"
+            return Failure(cause=cause, remedies=[_remedy_for_hook(target, serves=serves)])
     return None
+
+
+def _remedy_for_hook(target: RecoveryTarget, *, serves: bool) -> Remedy:
+    take_out = Remedy.of("take the hook out of the pod template, with updateStrategy OnDelete")
+    if serves:
+        return take_out.then("replace the members one at a time").then_start_again()
+    disarm = Remedy.of("empty the hook's script in each running pod, if the hook has one").then_start_again()
+    if target.keeps_pods:
+        return disarm
+    return disarm.otherwise(
+        f"copy all files off each volume, scale {target.stateful_set} to 0, put back the files that the hook has"
+        f" deleted, and {START_AGAIN}"
+    )
 
 
 def pods_to_restart(target: RecoveryTarget, repair: Repair, outdated: Sequence[str]) -> list[str]:

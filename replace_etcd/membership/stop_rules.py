@@ -75,6 +75,8 @@ class ScriptEffects:
     has_marker: bool = False
     removing_hooks: Sequence[str] = ()
     """What each hook does that may remove the member."""
+    deleting_hooks: Sequence[str] = ()
+    """Why each of those hooks may also delete files."""
     login: Login | None = None
     """etcd's answer to the pod's own password, if that password may be wrong."""
 

@@ -1,14 +1,18 @@
-"""Decides from its command whether a preStop hook may remove the member from the cluster. No I/O."""
+"""Decides from its command whether a preStop hook may remove the member, or delete files. No I/O."""
 
 import re
 
 from replace_etcd.kubernetes.objects import Container, Hook, Pod, PodTemplate
+from replace_etcd.kubernetes.shapes.known_shapes import SCRIPTS
 from replace_etcd.kubernetes.shapes.pod_template import containers_with_hook
 from replace_etcd.observation.value import Observation, Unread
 
 REMOVES = "runs `member remove`"
 NOT_READ = Unread("the scripts", "its script was not read")
 _REMOVAL = re.compile(r"\bmember\s+remove\b")
+_DELETION = re.compile(r"(?<![\w.-])(?:rm|mv|shred|unlink|truncate|dd|-delete)(?![\w./-])")
+_KNOWN_SCRIPT = re.compile(rf"(?:(?:\.|source)\s+)?\"?{SCRIPTS}/[\w./-]+")
+_OTHER_SCRIPT = re.compile(r"(?:^|[;&|])\s*(?:\.|source)\s|\.sh\b", re.MULTILINE)
 _IDLE = re.compile(r"(?:(?:/usr)?/bin/)?(?:sleep|echo|true|exit|set|:)(?:\s[^$`<>]*)?")
 
 
@@ -24,6 +28,20 @@ def why_hook_may_remove(container: Container, runs: str | Unread) -> str:
     commands = filter(None, (each.strip() for each in re.split(r"[\n;&|]", runs)))
     unknown = next((command for command in commands if not _IDLE.fullmatch(command)), "")
     return f"may remove the member: it is not known what `{unknown.split()[0]}` does" if unknown else ""
+
+
+def why_hook_may_delete(container: Container, runs: str | Unread) -> str:
+    """Return why the container's preStop hook may delete files; empty if the hook is idle, or only talks to etcd."""
+    if not why_hook_may_remove(container, runs):
+        return ""
+    if not container.pre_stop.runs_command:
+        return "sends a request, which may delete files"
+    if isinstance(runs, Unread):
+        return f"may delete files: {runs.why}"
+    if deletion := _DELETION.search(runs):
+        return f"runs `{deletion[0]}`"
+    is_understood = "etcdctl" in runs and not _OTHER_SCRIPT.search(_KNOWN_SCRIPT.sub("", runs))
+    return "" if is_understood else "may delete files: it runs a program that is not known"
 
 
 def harm_of_hook(observed: Observation) -> str:

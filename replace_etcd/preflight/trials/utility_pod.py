@@ -96,9 +96,13 @@ async def list_in_trial_pod(tools: Toolbox, target: ReplacementTarget) -> Volume
     """List the volume in a trial Pod that mounts it."""
     async with trial_pod.started(tools, trial_pod.trial_pod(target, tools.settings)) as pod:
         trial_pod.must_run(pod)
-        command = contents_command(DATA, data_directory(target), log_directory(target))
-        answer = await _execute(tools, pod, CONTAINER, command)
-    return read_contents(answer, DATA)
+        return await list_volume(tools, target, pod)
+
+
+async def list_volume(tools: Toolbox, target: ReplacementTarget, pod: Pod) -> VolumeContents:
+    """List the volume that this Pod of ours mounts."""
+    command = contents_command(DATA, data_directory(target), log_directory(target))
+    return read_contents(await _execute(tools, pod, CONTAINER, command), DATA)
 
 
 async def _execute(tools: Toolbox, pod: Pod, container: str, command: list[str]) -> CommandResult:

@@ -5,15 +5,19 @@ The real steps run on a cluster in memory. Only the comparison of the volume, an
 
 from contextlib import nullcontext
 from datetime import timedelta
+from unittest.mock import AsyncMock
 
 import pytest
 
+from replace_etcd.etcd.health import ClusterHealth
 from replace_etcd.etcd.histories import Comparison, Relation
-from replace_etcd.kubernetes.cluster import CONFIG_MAP, NODE, POD
+from replace_etcd.etcd.serving import Serving
+from replace_etcd.kubernetes.cluster import CLAIM, CONFIG_MAP, NODE, POD, VOLUME
 from replace_etcd.kubernetes.edits.stopped_pod import FINALIZER
 from replace_etcd.kubernetes.pods import trial_pod
 from replace_etcd.kubernetes.pods.utility_pod import node_affinity
-from replace_etcd.membership import failed_pod_stop
+from replace_etcd.kubernetes.pods.volume_contents import Files, VolumeContents
+from replace_etcd.membership import failed_pod_release, failed_pod_stop
 from replace_etcd.models import changed
 from replace_etcd.models.errors import NotYet, PreconditionFailed
 from replace_etcd.models.phase import Phase
@@ -23,13 +27,17 @@ from replace_etcd.models.steps import DataCompared
 from replace_etcd.recovery.restore.only_copy import JudgedVolume
 from replace_etcd.settings import Settings
 from replace_etcd.stored import record_from
+from tests.support.etcd.scripted_etcd import status_of
+from tests.support.scripted.script import TARGET
 from tests.unit.wiring.memory_cluster import NOW
 from tests.unit.wiring.situations.cluster import ETCD, HEALTHY, LAST, REPLICA, held, new_pod, template
 from tests.unit.wiring.situations.replacement import (
     NODE_2,
     cordoned,
     during,
+    edited,
     in_place,
+    locked,
     on_host_path,
     pending,
     reached,
@@ -41,6 +49,7 @@ PROVED = JudgedVolume(Comparison(Relation.SAME, "equal logs"), [])
 UNKNOWN = JudgedVolume(Comparison(Relation.UNKNOWN, "the log is damaged"), [])
 ONLY_COPY = JudgedVolume(Comparison(Relation.ANOTHER, "other writes"), ["its data", "their data"])
 REMOVING = {"exec": {"command": ["sh", "-c", "etcdctl member remove $ID && rm -rf /data/*"]}}
+LEAVING = {"exec": {"command": ["sh", "-c", "etcdctl member remove $ID"]}}
 UNREAD = {"exec": {"command": ["/hooks/leave"]}}
 REQUEST = {"httpGet": {"path": "/leave", "port": 8080}}
 HARMLESS = {"exec": {"command": ["sleep", "5"]}}
@@ -84,15 +93,15 @@ def record_in(world):
 
 @pytest.fixture
 def volume(monkeypatch):
-    """Return the function that sets the result of the comparison."""
+    """Return the function that sets the result of the comparison, and the files in and beside the data directory."""
 
     monkeypatch.setattr(trial_pod, "started", lambda _tools, manifest: nullcontext(manifest))
 
-    def has(found):
-        async def compare(*_):
-            return found
-
-        monkeypatch.setattr(failed_pod_stop, "compare_with_survivors", compare)
+    def has(found, inside=(), beside=()):
+        moved, staying = (Files([(name, 1) for name in names], len(names)) for names in (inside, beside))
+        listed = AsyncMock(return_value=VolumeContents(0, 0, None, 0, 0, moved, staying, Files()))
+        monkeypatch.setattr(failed_pod_stop, "list_volume", listed, raising=False)
+        monkeypatch.setattr(failed_pod_stop, "compare_with_survivors", AsyncMock(return_value=found))
 
     return has
 
@@ -145,6 +154,23 @@ def test_no_hook_runs_on_a_large_database_whose_survivors_differ(volume, monkeyp
     assert ("key /a differs" in str(world.error), is_stopped(world)) == (True, False)
 
 
+@pytest.mark.parametrize(
+    ("action", "found", "files", "named"),
+    [
+        (REMOVING, PROVED, {"inside": ["data/backup.db"]}, "data/backup.db"),
+        (UNREAD, PROVED, {"beside": ["member_id", "backups"]}, "backups"),
+        (REMOVING, UNKNOWN._replace(has_remains=False), {"inside": ["data/member.bak"]}, "data/member.bak"),
+        (REMOVING, PROVED, {"beside": ["member_id", "member_removal.log"]}, ""),
+        (LEAVING, PROVED, {"inside": ["data/backup.db"]}, ""),
+    ],
+)
+def test_no_hook_that_may_delete_runs_beside_other_files(action, found, files, named, volume):
+    volume(found, **files)
+    world = run("hold_failed_pod", Phase.DRAINING, in_place, hook(action))
+    assert is_stopped(world) is not bool(named)
+    assert f"not etcd's: {named}" in str(world.error) if named else world.error is None
+
+
 def test_hook_on_a_host_path_refuses_before_the_removal(volume):
     volume(UNKNOWN)
     world = run("watch_failed_member", Phase.DRAINING, on_host_path, hook(REMOVING))
@@ -170,14 +196,56 @@ def test_no_hook_runs_on_unproved_data_of_a_volume_that_is_left(procedure, actio
     assert ("--source kube-etcd-0" in str(world.error)) if is_refused else world.error is None
 
 
-def test_volume_that_is_left_is_read_on_its_own_node(monkeypatch):
+@pytest.mark.parametrize("why", [{"moves_on_request": True}, {"is_removed": True}])
+def test_move_that_watches_no_failure_judges_the_hook_before_any_change(why, volume):
+    volume(UNKNOWN)
+    world = run("try_new_volume", Phase.DRAINING, MOVES, target(**why), hook(REMOVING))
+    assert ("--source kube-etcd-0" in str(world.error), world.changes) == (True, [])
+
+
+LEAVES_VOLUME = both(MOVES, locked, put(VOLUME, "pv-1", spec={"persistentVolumeReclaimPolicy": "Retain"}))
+LATE_DELETIONS = [
+    ("recreate_failed_pod", both(on_host_path, cordoned)),
+    ("release_volume_claim", LEAVES_VOLUME),
+]
+
+
+@pytest.mark.parametrize(("step", "given"), LATE_DELETIONS)
+@pytest.mark.parametrize(
+    ("pod", "is_refused"),
+    [
+        (both(hook(REMOVING), crashed(78, "1m20s")), True),
+        (both(hook(REMOVING), crashed(30, "1m20s")), False),
+        (hook(LEAVING), False),
+    ],
+    ids=["the back-off ends", "the back-off lasts", "the hook deletes nothing"],
+)
+def test_deletion_after_the_removal_runs_no_hook_that_may_delete(step, given, pod, is_refused, volume):
+    volume(UNKNOWN)
+    world = run(step, Phase.CLEANING, edited, removed, given, pod)
+    assert ("--source kube-etcd-0" in str(world.error), is_stopped(world)) == (is_refused, not is_refused)
+    if is_refused:
+        assert "deletionTimestamp" not in world.cluster.objects[CLAIM.kind, TARGET.claim]["metadata"]
+
+
+@pytest.mark.parametrize(
+    ("action", "said"),
+    [(REMOVING, "is kept, but a preStop hook may have deleted the old data"), (LEAVING, "with the old data")],
+)
+def test_result_promises_no_old_data_after_a_hook_that_may_delete(action, said):
+    given = (edited, removed, LEAVES_VOLUME, hook(action), target(source="kube-etcd-0"))
+    (left,) = run("release_volume_claim", Phase.CLEANING, *given).result.left
+    assert left.endswith(said)
+
+
+def test_volume_that_is_left_is_read_on_its_own_node(volume, monkeypatch):
+    volume(PROVED)
     readers = []
 
     async def compare(_tools, _target, pod):
         readers.append(pod)
         return PROVED
 
-    monkeypatch.setattr(trial_pod, "started", lambda _tools, manifest: nullcontext(manifest))
     monkeypatch.setattr(failed_pod_stop, "compare_with_survivors", compare)
     run("watch_failed_member", Phase.DRAINING, MOVES, hook(REMOVING))
     (reader,) = readers
@@ -198,6 +266,11 @@ def test_start_script_is_not_run_again_on_the_only_copy(found, effect, volume):
 SILENT = answers({"Survivors.members_by_any": NotYet("no quorum")})
 
 
+def members_answer(monkeypatch, statuses, following=()):
+    serving = Serving(ClusterHealth(statuses), {pod: statuses[pod] for pod in following}, [])
+    monkeypatch.setattr(failed_pod_release, "read_serving", AsyncMock(return_value=serving), raising=False)
+
+
 @pytest.mark.parametrize(
     ("effect", "etcd", "said"),
     [
@@ -209,10 +282,17 @@ SILENT = answers({"Survivors.members_by_any": NotYet("no quorum")})
         (StopEffect.SCRIPT_ON_UNPROVED_DATA, both(), "data that the survivors are not proved to have"),
         (StopEffect.START_SCRIPT, both(), ""),
         (None, hook(REMOVING), ""),
+        (StopEffect.START_SCRIPT, SILENT, "it is not known whether etcd still lists"),
+        (None, both(hook(REMOVING), SILENT), "may have run its preStop hook, and it is not known"),
+        (None, both(hook(HARMLESS), SILENT), ""),
+        (None, SILENT, ""),
     ],
 )
 @pytest.mark.parametrize("is_in_place", [True, False])
-def test_rollback_releases_no_pod_into_a_start_that_may_delete_its_data(effect, etcd, said, is_in_place):
+def test_rollback_releases_no_pod_into_a_start_that_may_delete_its_data(
+    effect, etcd, said, is_in_place, monkeypatch
+):
+    members_answer(monkeypatch, {})
     noted = record(stop_effects={REPLICA: effect} if effect else {})
     if is_in_place:
         world = run("release_failed_pod", Phase.ROLLING_BACK, in_place, held(), noted, etcd)
@@ -222,6 +302,22 @@ def test_rollback_releases_no_pod_into_a_start_that_may_delete_its_data(effect, 
         is_kept = world.cluster.objects[NODE.kind, NODE_2]["spec"].get("unschedulable", False)
     assert (world.error, is_kept, world.result.is_incomplete) == (None, bool(said), bool(said))
     assert said in "".join(world.result.left)
+
+
+@pytest.mark.parametrize(
+    ("effect", "following", "is_kept"),
+    [
+        (StopEffect.START_SCRIPT, [], False),
+        (StopEffect.START_SCRIPT, [LAST], True),
+        (StopEffect.SCRIPT_ON_UNPROVED_DATA, [], True),
+        (StopEffect.HOOK, [], True),
+    ],
+)
+def test_etcd_without_a_quorum_gets_back_a_pod_with_proved_data(effect, following, is_kept, monkeypatch):
+    members_answer(monkeypatch, {LAST: status_of("c2", 1, 1)}, following)
+    noted = record(stop_effects={REPLICA: effect})
+    world = run("release_failed_pod", Phase.ROLLING_BACK, in_place, held(), noted, SILENT)
+    assert (world.error, FINALIZER in pod_in(world).get("finalizers", [])) == (None, is_kept)
 
 
 def test_rollback_before_the_stop_is_complete_although_the_record_announces_the_hook():

@@ -10,6 +10,7 @@ from replace_etcd.kubernetes.cluster import POD, CommandResult
 from replace_etcd.kubernetes.held_back_pods import REVISION
 from replace_etcd.membership import stop_guard
 from replace_etcd.membership.planned_stops import check_successors
+from replace_etcd.membership.stop_hooks import read_hooks
 from replace_etcd.membership.stop_rules import Stop
 from replace_etcd.models.errors import CannotStart
 from replace_etcd.models.repair import Repair, Space
@@ -88,12 +89,54 @@ async def test_plans_refuse_the_hook_that_the_guard_would_refuse(made):
 
 @pytest.mark.parametrize("has_quorum", [True, False])
 async def test_restore_does_not_stop_a_serving_etcd_whose_hooks_remove_the_members(has_quorum):
-    removes = {"preStop": {"exec": {"command": ["sh", "-c", "etcdctl member remove $ID && rm -rf /data/*"]}}}
+    removes = {"preStop": {"exec": {"command": ["sh", "-c", "etcdctl member remove $ID"]}}}
     cluster = under(lambda _: None, lifecycle=removes)
     checks = await check_successors(
         cluster.tools(), target_with(has_pre_stop_hook=True), has_quorum=has_quorum
     )
     assert [REMOVES in check.evidence for check in checks] == [True] * has_quorum
+
+
+BITNAMI = """. /opt/bitnami/scripts/libetcd.sh
+etcdctl member remove "$(get_member_id)" >"$(dirname "$ETCD_DATA_DIR")/member_removal.log"
+"""
+
+
+@pytest.mark.parametrize(
+    ("script", "said"),
+    [
+        ("etcdctl member remove $ID; /bin/rm -rf /data/*", "runs `rm`"),
+        ("find /data -delete", "runs `-delete`"),
+        ("source /scripts/lib\netcdctl member remove $ID; clean_up", "may delete files"),
+        ("deregister", "may delete files"),
+        (BITNAMI, ""),
+        ("etcdctl move-leader $ID", ""),
+        ("sleep 5", ""),
+    ],
+)
+async def test_restore_without_a_quorum_runs_no_hook_that_may_delete_files(script, said):
+    cluster = under(lambda _: None, lifecycle=hook("/scripts/stop.sh"))
+
+    async def execute(*_, **__):
+        return CommandResult(script, "", 0)
+
+    cluster.execute = execute
+    checks = await check_successors(cluster.tools(), target_with(has_pre_stop_hook=True))
+    assert [(check.verdict, said in check.evidence) for check in checks] == [("refuse", True)] * bool(said)
+
+
+async def test_script_that_a_crashing_pod_cannot_show_is_read_in_a_pod_of_its_revision():
+    cluster = under(lambda _: None, lifecycle=hook("/scripts/stop.sh"))
+
+    async def execute(_namespace, pod, *_, **__):
+        return (
+            CommandResult("", "container not found", 1) if pod == "etcd-1" else CommandResult(BITNAMI, "", 0)
+        )
+
+    cluster.execute = execute
+    objects = await read_objects(cluster.tools(), cluster.stateful_set)
+    effects = await read_hooks(cluster.tools(), TARGET, objects.stateful_set, cluster.of(POD, "etcd-1"))
+    assert (effects.removing_hooks, effects.deleting_hooks) == ([REMOVES], [])
 
 
 async def test_script_is_read_in_an_image_that_a_policy_has_moved_to_a_mirror():

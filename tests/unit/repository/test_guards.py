@@ -43,7 +43,7 @@ PREDICTED = {
     ),
     "membership/stop_guard:until_safe_to_stop": ("why_successors_cannot_start", "check_successors"),
     "membership/stop_guard:until_safe_to_stop_all": ("why_not_all_can_stop", "check_successors"),
-    "membership/stop_guard:_read_scripts": ("removing_hooks", "try_admitted_hook"),
+    "membership/stop_guard:_read_scripts": ("hooks_of", "try_admitted_hook"),
     "membership/stop_rules:_why_script_deletes": ("may_be_on", "_check_disaster_recovery"),
     "membership/stop_rules:why_harmful": ("why_hook_removes", "check_successors"),
     "preflight/recheck:_try_new_pod": ("try_admission", "examine_new_pod"),
