@@ -20,7 +20,7 @@ from replace_etcd.preflight.attempt import PreflightAttempt
 from replace_etcd.preflight.facts import Judged, Manifest
 from replace_etcd.preflight.procedure import PlannedProcedure
 from replace_etcd.settings import Settings
-from replace_etcd.snapshot.room import why_snapshot_exceeds_limit
+from replace_etcd.snapshot.room import why_snapshot_exceeds_limit, with_room
 
 ADMISSION = "admission of the utility Pod"
 PREFERRED = 0
@@ -43,20 +43,37 @@ async def admit_own_pods(
     def is_excused(refusal: str) -> bool:
         return procedure.excuses_refusal(refusal, failed_pod)
 
-    for arrangement in (PREFERRED, LAST) if target.procedure.runs_learner_pod else (PREFERRED,):
-        pods = partial(_pods_of_run, attempt.settings, manifest, arrangement, joins_only=joins_only)
+    async def dry_run(
+        pods: Callable[[ReplacementTarget], list[Pod]],
+    ) -> tuple[ReplacementTarget, str, list[Check]]:
         seen = list[Pod]()
         admitted, refusal = await with_smallest_resources(
             attempt, manifest, target, pods, is_excused, note_admitted=seen.append
         )
+        return admitted, refusal, _check_room(attempt.settings, target, seen)
+
+    for arrangement in (PREFERRED, LAST) if target.procedure.runs_learner_pod else (PREFERRED,):
+        pods = partial(_pods_of_run, attempt.settings, manifest, arrangement, joins_only=joins_only)
+        admitted, refusal, no_room = await dry_run(pods)
         if not refusal:
-            if no_room := _check_room(attempt.settings, target, seen):
-                return Judged(admitted, no_room)
+            if no_room:  # the limit may be only a default
+                larger, refusal, still_no_room = await dry_run(partial(_pods_with_room, pods))
+                if refusal or still_no_room:
+                    return Judged(admitted, no_room)
+                admitted = _with_room(larger)
             names = ", ".join(pod.name for pod in pods(admitted))
             return Judged(admitted, [Check.ok(ADMISSION, f"admitted in a dry run: {names}")] if names else [])
     # After the wipe, these Pods may already exist and use up the quota that the dry run needs.
     verdict = Verdict.WARN if joins_only else Verdict.REFUSE
     return Judged(admitted, [Check.of(ADMISSION, verdict, f"refused in a dry run: {refusal}", NOT_ADMITTED)])
+
+
+def _with_room(target: ReplacementTarget) -> ReplacementTarget:
+    return target.model_copy(update={"resources": with_room(target.resources, target.database_bytes)})
+
+
+def _pods_with_room(pods: Callable[[ReplacementTarget], list[Pod]], target: ReplacementTarget) -> list[Pod]:
+    return pods(_with_room(target))
 
 
 def _check_room(settings: Settings, target: ReplacementTarget, admitted: list[Pod]) -> list[Check]:

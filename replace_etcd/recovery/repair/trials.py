@@ -1,10 +1,12 @@
 """Completes the repair that the diagnosis has derived, by trials: of the memory limit, admission and permissions."""
 
 from collections.abc import Sequence
+from contextlib import suppress
 
 from replace_etcd.diagnosis.repair.decision import as_changed
 from replace_etcd.kubernetes.cluster import POD
 from replace_etcd.kubernetes.nearby import nodes_around
+from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.membership.planned_stops import check_memory
 from replace_etcd.membership.successors import why_successors_are_refused, why_successors_cannot_start
 from replace_etcd.models.errors import Conflict, Forbidden, Invalid
@@ -17,7 +19,7 @@ from replace_etcd.recovery.planned_template import with_planned_template
 from replace_etcd.recovery.repair.memory import with_limit_that_fits
 from replace_etcd.recovery.repair.plan import checks_of, further_permissions, with_repair
 from replace_etcd.recovery.volumes.pod import pod_for_dry_run, source_for_repair
-from replace_etcd.snapshot.room import why_snapshot_exceeds_limit
+from replace_etcd.snapshot.room import why_snapshot_exceeds_limit, with_room
 from replace_etcd.steps.toolbox import Toolbox
 
 
@@ -42,25 +44,34 @@ async def with_planned_repair(
     repair, limit_checks = await with_limit_that_fits(observed, repair, nodes, why_refused)
     target, template_checks = with_planned_template(with_repair(target, repair), observed)
     checks = [*limit_checks, *await check_memory(tools, observed, target), *template_checks]
-    return Judged(target, [*checks, *await _check_limit_of_pod(tools, observed, target, repair)])
+    target, room_checks = await _with_room_for_snapshot(tools, observed, target, repair)
+    return Judged(target, [*checks, *room_checks])
 
 
-async def _check_limit_of_pod(
+async def _with_room_for_snapshot(
     tools: Toolbox, observed: Observation, target: RecoveryTarget, repair: Repair
-) -> list[Check]:
-    """Refuse if the snapshot would exceed the recovery Pod's limit. The step would fail only after some restarts."""
+) -> Judged[RecoveryTarget]:
+    """Ask for room if the snapshot would exceed the recovery Pod's limit. The step would fail only after restarts."""
     if not repair.space or tools.settings.snapshot_dir is None:
-        return []
+        return Judged(target, [])
+    size = observed.health.database_size or repair.space.quota
     source = source_for_repair(target.members[0], tools.settings)
-    pod = pod_for_dry_run(target, observed.stateful_set.template, tools.settings, source)
-    try:
-        pod = await tools.cluster.create(POD, pod, observed.namespace, dry_run=True)
-    except (Conflict, Forbidden, Invalid):  # the check of the Pod's admission judges these
-        return []
-    failure = why_snapshot_exceeds_limit(pod, observed.health.database_size or repair.space.quota)
-    if failure is None:
-        return []
-    return [Check.refuse(SNAPSHOT, failure.statements, failure.remedies[0].then_start_again())]
+
+    async def admitted(planned: RecoveryTarget) -> Pod | None:
+        pod = pod_for_dry_run(planned, observed.stateful_set.template, tools.settings, source)
+        with suppress(Conflict, Forbidden, Invalid):  # the check of the Pod's admission judges these
+            return await tools.cluster.create(POD, pod, observed.namespace, dry_run=True)
+        return None
+
+    pod = await admitted(target)
+    if pod is None or (failure := why_snapshot_exceeds_limit(pod, size)) is None:
+        return Judged(target, [])
+    larger = target.model_copy(update={"resources": with_room(target.resources, size)})
+    if (pod := await admitted(larger)) and not why_snapshot_exceeds_limit(pod, size):
+        return Judged(larger, [])
+    return Judged(
+        target, [Check.refuse(SNAPSHOT, failure.statements, failure.remedies[0].then_start_again())]
+    )
 
 
 async def why_not_admitted(tools: Toolbox, target: RecoveryTarget, edits: Sequence[Edit] = ()) -> str:

@@ -9,7 +9,8 @@ import pytest
 from activities import snapshot
 from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.kubernetes.pods.utility_pod import SCRATCH, utility_pod
-from replace_etcd.models.errors import PreconditionFailed, SnapshotRefused
+from replace_etcd.kubernetes.quantity import quantity
+from replace_etcd.models.errors import Forbidden, PreconditionFailed, SnapshotRefused
 from replace_etcd.models.repair import Repair, Space
 from replace_etcd.preflight.trials.admission import admit_own_pods
 from replace_etcd.recovery.repair.trials import with_planned_repair
@@ -91,6 +92,48 @@ async def test_plan_of_a_repair_refuses_that_snapshot_before_any_restart(
     _, checks = await with_planned_repair(tools, observed, target_with(), repair)
     refusals = [check for check in checks if check.verdict == "refuse"]
     assert ["may write 100" in check.evidence for check in refusals] == [True] * is_refused
+
+
+class UnderAutopilot(ScriptedEtcd):
+    """GKE Autopilot requests 1Gi of ephemeral storage for a container that does not, and makes that its limit."""
+
+    async def create(self, _kind, manifest, *_, **__):
+        pod = deepcopy(manifest)
+        for container in pod["spec"]["containers"]:
+            resources = container.setdefault("resources", {})
+            requested = resources.get("requests", {}).get("ephemeral-storage", "1Gi")
+            if quantity(requested) > quantity("10Gi"):
+                raise Forbidden(403, "Forbidden", "ephemeral-storage is above the maximum of 10Gi")
+            resources["limits"] = resources.get("limits", {}) | {"ephemeral-storage": requested}
+        return pod
+
+
+UNDER_AUTOPILOT = pytest.mark.parametrize(
+    ("size", "is_requested", "is_refused"), [(100, False, False), (2000, True, False), (12000, False, True)]
+)
+
+
+@UNDER_AUTOPILOT
+async def test_pod_requests_the_room_that_a_default_denies_it(tmp_path, size, is_requested, is_refused):
+    situation, attempt = planning(), attempt_on(UnderAutopilot())
+    attempt = replace(attempt, tools=replace(attempt.tools, settings=Settings(snapshot_dir=tmp_path)))
+    target = TARGET.model_copy(update={"database_bytes": size * MIB})
+    planned, (check,) = await admit_own_pods(
+        attempt, situation.manifest, situation.procedure, target, joins_only=False
+    )
+    pod = await UnderAutopilot().create(None, utility_pod(planned, Settings(), "run", 0))
+    assert (check.verdict == "refuse") is bool(why_snapshot_exceeds_limit(pod, size * MIB)) is is_refused
+    assert ("ephemeral-storage" in planned.resources.get("requests", {})) is is_requested
+
+
+@UNDER_AUTOPILOT
+async def test_pod_of_a_repair_requests_that_room_too(tmp_path, size, is_requested, is_refused):
+    tools = replace(UnderAutopilot().tools(), settings=Settings(snapshot_dir=tmp_path))
+    observed = Installed().observation(*[serves(db_size=size * MIB)] * 3)
+    repair = Repair(sentence="free space", space=Space(quota=size * MIB))
+    planned, checks = await with_planned_repair(tools, observed, target_with(), repair)
+    assert any("may write" in check.evidence for check in checks) is is_refused
+    assert ("ephemeral-storage" in planned.resources.get("requests", {})) is is_requested
 
 
 async def test_step_begins_no_snapshot_beyond_the_limit(monkeypatch):
