@@ -1,6 +1,6 @@
 """Combines the remedies of all failed members. Every remedy that restarts a member becomes `recover`. No I/O."""
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
 from replace_etcd.diagnosis.advice.outside_template import RETRIES, remedy_outside_template
@@ -42,6 +42,7 @@ KEEP_ON_DELETE = "a manifest or a chart that you apply has to set updateStrategy
 NO_QUORUM = "a member cannot be replaced without a quorum"
 IF_NONE_RETURNS = "if no failed member can be brought back"
 DIAGNOSE_AGAIN = "diagnose again"
+STOP_ROLLOUTS = "stop rollouts, so that your edit of the pod template restarts no pod"
 NOT_LISTED = ("deadline", "room", "action", "why", "otherwise")
 """The keys of `Finding.names` whose values are not enumerated: the greatest value stands for all members."""
 
@@ -142,29 +143,31 @@ def recover_instead(stateful_set: StatefulSet) -> Remedy:
 
 def remedy_for_finding(finding: Finding, member: MemberEvidence, stateful_set: StatefulSet) -> Remedy | None:
     """Return the remedy for the member of a replacement that holds; None if a replacement cures the member."""
-    if (change := change_for(finding, member, Templates(stateful_set))) is None:
-        return _remedy_of_entry(finding, member, stateful_set, None)
-    return remedy_to_change(stateful_set, change, member)
+    if change := change_for(finding, member, Templates(stateful_set)):
+        return remedy_to_change(stateful_set, change, member)
+    remedy = remedy_outside_template(finding, member, stateful_set, None)
+    if remedy and Mark.MAY_EDIT in finding.marks:
+        return _without_rollout(remedy, [member], stateful_set, is_in_run=True)
+    return remedy
 
 
-def _remedy_of_entry(
-    finding: Finding, member: MemberEvidence, stateful_set: StatefulSet, observed: Observation | None
-) -> Remedy | None:
-    """Return the table's remedy. During a run, etcd lacks a voter, so rollouts are halted before any edit."""
-    remedy = remedy_outside_template(finding, member, stateful_set, observed)
-    is_in_run = observed is None or observed.unfinished_replacement or observed.kept_stopped
-    if not (remedy and is_in_run and Mark.MAY_EDIT in finding.marks):
-        return remedy
+def _without_rollout(
+    remedy: Remedy, members: Sequence[MemberEvidence], stateful_set: StatefulSet, *, is_in_run: bool
+) -> Remedy:
+    """Halt rollouts before a remedy that may lead to an edit of the template, because etcd lacks these members."""
     # Without a rollout, an edit reaches only a pod that is deleted.
     reasons = [why for why in remedy.advice.why if why != as_sentence(RETRIES)]
     remedy = Remedy.from_advice(remedy.advice.model_copy(update={"why": reasons})).because(KEEP_ON_DELETE)
     namespace = stateful_set.namespace
-    if member.pod and not why_not_deleted(member):
-        remedy = remedy.then(
-            ["run ", kubectl.delete_pod(namespace, member.name), " if you have edited the template"]
-        )
+    for member in members:
+        if member.pod and not why_not_deleted(member):
+            remedy = remedy.then(
+                ["if you have edited the template, run ", kubectl.delete_pod(namespace, member.name)]
+            )
     if not (stop := remedy_to_stop_rollouts(stateful_set)):
         return remedy
+    if not is_in_run:  # the next diagnosis has the command that finishes the rollout
+        return stop.followed_by(remedy, Remedy.of(DIAGNOSE_AGAIN))
     resume = ours("recover", user_cluster=namespace, stateful_set=stateful_set.name)
     afterwards: Sentence = [
         "once the run has ended, ",
@@ -179,7 +182,7 @@ def remedy_to_stop_rollouts(stateful_set: StatefulSet) -> Remedy | None:
     if not (halt := halting(stateful_set)):
         return None
     stop = kubectl.patch(stateful_set.namespace, "statefulset", stateful_set.name, halt)
-    return Remedy.of("stop rollouts, so that your edit of the pod template restarts no pod", stop)
+    return Remedy.of(STOP_ROLLOUTS, stop)
 
 
 def remedy_to_change(stateful_set: StatefulSet, change: Change, member: MemberEvidence) -> Remedy:
@@ -221,7 +224,7 @@ def remedy_to_repair(incident: ObservedIncident, findings: Mapping[str, Finding]
             changes.append(repair_or(incident, authority.remedy))
         elif change := change_for(finding, member, templates):
             changes.append(_remedy_to_make(change, member, incident))
-        elif remedy := _remedy_of_entry(finding, member, observed.stateful_set, observed):
+        elif remedy := remedy_outside_template(finding, member, observed.stateful_set, observed):
             others[pod] = remedy
     if repair := next(filter(advises_repair, changes), None):  # the next diagnosis shows the rest
         return repair
@@ -234,7 +237,15 @@ def remedy_to_repair(incident: ObservedIncident, findings: Mapping[str, Finding]
     if not (changes or needed):
         needed = {pod: each for pod, each in others.items() if not findings[pod].is_waiting} or others
     remedies = [*_by_action(needed, has_others=bool(changes)), *changes]
-    return joined(remedies) if remedies else None
+    if not remedies:
+        return None
+    remedy = joined(remedies)
+    if edited := [observed.member(pod) for pod in needed if Mark.MAY_EDIT in findings[pod].marks]:
+        is_in_run = bool(observed.unfinished_replacement or observed.kept_stopped)
+        remedy = _without_rollout(remedy, edited, observed.stateful_set, is_in_run=is_in_run)
+    # A step that several remedies share is merged at its last position, but no edit may come before this step.
+    steps = sorted(remedy.advice.steps, key=lambda step: step.text != STOP_ROLLOUTS)
+    return Remedy.from_advice(remedy.advice.model_copy(update={"steps": steps}))
 
 
 def _with_shared_names(findings: Mapping[str, Finding]) -> dict[str, Finding]:

@@ -327,6 +327,25 @@ def test_a_hold_halts_rollouts_before_it_advises_an_edit_of_the_template(failing
     assert "needs no restart" not in str(remedy)
 
 
+def test_diagnosis_without_a_run_halts_rollouts_before_it_advises_an_edit_of_the_template():
+    failing = crashed("ERROR: this member was bootstrapped, but its data is gone\n", 1)
+    remedy = diagnosed(replace(failing, claims=[{"metadata": {}}])).remedy
+    stop, fix, *_, last = remedy.advice.steps
+    assert '"OnDelete"' in str(*stop.commands)
+    assert "the start script" in fix.text
+    assert "diagnose again" in last.text
+    assert "once the run has ended" not in str(remedy)
+
+
+def test_rollouts_are_halted_before_the_first_of_several_edits():
+    no_image = pod({"waiting": {"reason": "ImagePullBackOff"}})
+    no_secret = pod({"waiting": {"reason": "CreateContainerConfigError", "message": 'secret "s" not found'}})
+    remedy = diagnosed(answering(0, leader_id="0"), silent(no_image), silent(no_secret, 2)).remedy
+    stop, *others = remedy.advice.steps
+    assert '"OnDelete"' in str(*stop.commands)
+    assert ["(for etcd-1)" in others[0].text, "(for etcd-2)" in others[1].text] == [True, True]
+
+
 def test_remedy_of_a_held_replacement_does_not_delete_a_pod_whose_claim_is_terminating():
     member = silent(pod(BACK_OFF, OOM), claims=[{"metadata": {}}])
     etcd = Installed(resources={"limits": {"memory": "1Gi"}}).stateful_set
