@@ -19,7 +19,7 @@ from workflows.engine.run import RunWorkflow
 from workflows.recovery.confirmation import confirm_plan
 from workflows.recovery.procedures import Definition, procedure_of
 from workflows.recovery.rollback import roll_back, roll_back_and_end, take_up
-from workflows.recovery.run import Ended, Run
+from workflows.recovery.run import LEFT_SWITCHED, Ended, Run
 
 with workflow.unsafe.imports_passed_through():
     from activities.record import RecoveryRecordActivities as Record
@@ -81,12 +81,14 @@ class RecoverEtcd(RunWorkflow):
         await self._plan_from_objects()
         resume = run.plan.resume
         if not (resume or run.steps.can_roll_back):
-            raise Ended(
-                Outcome.REFUSED, "the recovery had ended before the reset", "this run changed nothing"
-            )
+            run.unchanged = "this run changed nothing"
+            raise Ended(Outcome.REFUSED, "the recovery had ended before the reset")
+        if resume and resume.step in IRREVERSIBLE:
+            run.unchanged = LEFT_SWITCHED
         if resume and resume.step not in IRREVERSIBLE and not run.request.dry_run:
             await self._take_over()
             await roll_back(run.steps, after=resume.step)
+            run.unchanged = "the unfinished run was rolled back, and nothing else was changed"
             run.steps.enter(Phase.PREFLIGHT)
             await self._plan_from_objects()
         examined = None
@@ -125,7 +127,7 @@ class RecoverEtcd(RunWorkflow):
 
     def _must_not_be_refused(self) -> None:
         if self._run.plan.refusals:
-            raise Ended(Outcome.REFUSED, Refusal.by(self._run.plan.refusals), self._run.unchanged)
+            raise Ended(Outcome.REFUSED, Refusal.by(self._run.plan.refusals))
 
     async def _take_over(self) -> None:
         """Claim the unfinished run's record. If its switch has begun, this run is past the point of no return, too."""
@@ -154,11 +156,11 @@ class RecoverEtcd(RunWorkflow):
         run = self._run
         run.shown = run.target
         run.questions.forget_approval()
-        declined = await run.ask_for_approval(run.request.limits.approval, run.unchanged)
+        declined = await run.ask_for_approval(run.request.limits.approval)
         if run.steps.stop_requested:
             raise Stopped
         if declined:
-            raise Ended(Outcome.DECLINED, *declined)
+            raise Ended(Outcome.DECLINED, declined)
 
     async def _confirm_plan(self) -> None:
         await confirm_plan(self._run)

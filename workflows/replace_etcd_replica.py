@@ -100,11 +100,11 @@ class ReplaceEtcdReplica(RunWorkflow):
             if run.request.require_approval:
                 await planning.wait_for_approval(run)
         except Stopped:
-            await run.report.end_as_cancelled(planning.nothing_changed())
+            await run.report.end_as_cancelled(planning.nothing_changed(run))
         except StepFailed as error:
-            run.report.fail(Outcome.REFUSED, error.failure, planning.nothing_changed())
+            run.report.fail(Outcome.REFUSED, error.failure, planning.nothing_changed(run))
         if run.steps.stop_requested and not run.steps.can_roll_back:  # an earlier run has removed a member
-            await run.report.end_as_cancelled(planning.nothing_changed())
+            await run.report.end_as_cancelled(planning.nothing_changed(run))
         return None
 
     async def _replace_members(self, *, is_planned: bool) -> ReplacementResult:

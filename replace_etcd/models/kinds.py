@@ -83,7 +83,7 @@ class RunKind:
     # Words
     after_start = ""
     """What the command line adds when it has started a run that it does not follow."""
-    when_cancelled = "cancelled before the member was removed; all changes are rolled back"
+    when_cancelled = "cancelled before the member was removed"
     without_approver = "not required"
     """What the audit shows if nobody has approved, and the request did not ask for an approval."""
     snapshot_origin = "from before the removal"
@@ -176,7 +176,7 @@ class _Recovery(RunKind):
     actions_are_overview = True
 
     after_start = "it waits for approval once its plan is made"
-    when_cancelled = "cancelled before the switch; this run's changes are rolled back"
+    when_cancelled = "cancelled before the switch"
     without_approver = "nobody"
     snapshot_origin = "of the source"
 

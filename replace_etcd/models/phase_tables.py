@@ -69,7 +69,7 @@ def _irreversible(words: str) -> Standing:
     return Standing(Changes.IRREVERSIBLE, words)
 
 
-UNCHANGED = Standing(Changes.NONE, "this run has changed nothing")
+UNCHANGED = Standing(Changes.NONE, "this run has not begun to carry out its plan")
 _ON_HOLD = "is on hold until somebody decides: {reason}"
 _NO_ROLLBACK = "from here on it cannot be rolled back"
 

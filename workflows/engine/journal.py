@@ -16,6 +16,8 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.steps import LeftInPlace, StepResult
     from replace_etcd.models.stored_failures import failure_in
 
+PREFLIGHT = "preflight"
+
 
 class Journal:
     """The running step, the steps that have ended, and their findings."""
@@ -52,6 +54,7 @@ class Journal:
         """Show this step as the current step during the block."""
         # If a new worker answers a query before its first task, `now()` is still the time of the previous step.
         ended = [step.finished_at for step in self.done[-1:]]
+        self._left.pop(PREFLIGHT, None)  # later steps take over the record that a preflight has found
         self.current = name
         self.current_since = max([workflow.now(), *ended])
         try:
@@ -62,6 +65,9 @@ class Journal:
     def note_step(self, step: Step) -> None:
         """List a step that has ended."""
         self.done.append(step)
+        if step.name == PREFLIGHT and step.error:
+            doubt = "the preflight has not finished, so its trial Pods may still exist"
+            self._left[PREFLIGHT] = [Failure(cause=doubt)]
 
     def note_findings(self, name: str, result: StepResult, phase: Phase, *, restores: bool) -> None:
         """Keep what a successful step says about etcd's health, and about the objects that it restores or leaves."""

@@ -119,17 +119,11 @@ class BaseRun(Planner, Generic[RequestT, StepsT, ReportT_co]):
         self.steps.forget_progress()
         self.questions.forget_answers_to_holds()
 
-    async def ask_for_approval(self, limit: timedelta, unchanged: str) -> list[str]:
-        """Wait for approval. Return why the plan is declined; an empty list after an approval or a stop.
-
-        `unchanged` says that nothing was changed. It is added only if nobody has answered.
-        """
+    async def ask_for_approval(self, limit: timedelta) -> str:
+        """Wait for approval. Return why the plan is declined; empty after an approval or a stop."""
         self.steps.enter(Phase.WAITING_FOR_APPROVAL)
         is_answered = await self.questions.wait_for_approval(limit)
-        why = self.questions.why_declined(limit, is_answered=is_answered)
-        if not is_answered:
-            return [why, unchanged]
-        return [why] if why else []
+        return self.questions.why_declined(limit, is_answered=is_answered)
 
     def publish(self, upserts_phase: bool = True) -> None:
         """Update the run's page in the Web UI, and the search attribute of its phase."""

@@ -43,7 +43,7 @@ async def confirm_plan(run: Run) -> None:
         if has_begun:
             # "Moved" is the error type of a failed precondition. The run rolls back, and reports that it has.
             raise StepFailed(Confirmation.confirm_recovery_plan.__name__, "Moved", why)
-        raise Ended(Outcome.REFUSED, why, run.unchanged)
+        raise Ended(Outcome.REFUSED, why)
     if not has_begun:
         # The members that serve right before the first change. A rollback is judged against them.
         run.target = changed(run.target, served=confirmed.served)

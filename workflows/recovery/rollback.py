@@ -14,7 +14,7 @@ from workflows.engine.report import BEFORE_ANY_CHANGE
 from workflows.engine.snapshot_copy import SnapshotCopy
 from workflows.recovery.compensations import delete_recovery_pods, delete_recovery_record
 from workflows.recovery.procedures import PROCEDURES, procedure_of
-from workflows.recovery.run import Ended, Run
+from workflows.recovery.run import LEFT_SWITCHED, Ended, Run
 from workflows.recovery.steps import Steps
 
 with workflow.unsafe.imports_passed_through():
@@ -64,24 +64,26 @@ async def roll_back_and_end(run: Run, error: Ended | Stopped | StepFailed) -> Re
     has_begun = has_made_changes(run)
     if isinstance(error, StepFailed) and error.lost_lock:
         run.report.fail(Outcome.LEFT_INCOMPLETE if has_begun else Outcome.REFUSED, error.failure, GIVES_UP)
+    has_run_steps = bool(run.steps.to_undo)
     try:
-        if run.steps.to_undo:
+        if has_run_steps:
             await roll_back(run.steps)
     except StepFailed as lost:
         run.report.fail(Outcome.LEFT_INCOMPLETE, error.failure, lost.failure, GIVES_UP)
+    unchanged = run.unchanged if not has_run_steps or _serves_as_before(run) else ""
     if isinstance(error, Ended):
         if error.outcome is Outcome.PLANNED:
             return run.report.finish(Outcome.PLANNED)
-        run.report.fail(error.outcome, error.failure, *error.stays)
+        run.report.fail(
+            error.outcome, error.failure, _restoration(run.steps, lasting) if has_begun else unchanged
+        )
     if isinstance(error, Stopped):
         reset = run.resets.latest
         # The run before a reset may have begun the switch. The result must then not say "everything is restored".
         is_left_switched = reset and reset.furthest in IRREVERSIBLE and not has_begun
-        await run.report.end_as_cancelled(
-            run.unchanged if is_left_switched else _restoration(run.steps, lasting)
-        )
+        await run.report.end_as_cancelled(unchanged if is_left_switched else _restoration(run.steps, lasting))
     if not has_begun:
-        run.report.fail(Outcome.REFUSED, error.failure, lasting or run.unchanged)
+        run.report.fail(Outcome.REFUSED, error.failure, lasting or unchanged)
     outcome = Outcome.LEFT_INCOMPLETE if run.steps.is_rollback_incomplete else Outcome.ROLLED_BACK
     return run.report.fail(outcome, error.failure, _restoration(run.steps, lasting))
 
@@ -93,7 +95,7 @@ async def take_up(run: Run, unfinished: ResetExamined) -> None:
     run has to finish it. `run.unchanged` is what the result says if the run ends before another change.
     """
     if unfinished.furthest in IRREVERSIBLE:
-        run.unchanged = "this run changed nothing, and the next recovery continues the switch"
+        run.unchanged = LEFT_SWITCHED
         if run.questions.approved:
             run.pass_point_of_no_return()
         return
@@ -113,6 +115,12 @@ def has_made_changes(run: Run) -> bool:
     is_deletion = run.request.action is Action.DELETE_OLD_DATA
     has_more_to_undo = run.steps.to_undo - {compensation.__name__ for compensation in OF_OWN_OBJECTS}
     return bool(has_more_to_undo or (_what_stays(run) and not is_deletion))
+
+
+def _serves_as_before(run: Run) -> bool:
+    """Whether the last step has seen every member serve that served before the run."""
+    etcd = run.steps.journal.etcd
+    return etcd is not None and not (etcd.missing or {*etcd.unasked} & {*run.target.served})
 
 
 def _what_stays(run: Run) -> str:

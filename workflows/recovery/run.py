@@ -28,7 +28,8 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.steps import StepResult
     from replace_etcd.runs.situations import after_recovery
 
-UNCHANGED = "etcd and its data were not changed"
+UNCHANGED = "this run has changed neither etcd nor its data"
+LEFT_SWITCHED = "this run changed nothing, and the next recovery continues the switch"
 
 
 class Success:
@@ -45,11 +46,10 @@ class Success:
 class Ended(Exception):
     """The run ends with this outcome, once its Pods and its record are deleted."""
 
-    def __init__(self, outcome: Outcome, reason: Failure | str = "", *stays: str) -> None:
-        super().__init__(reason_from(reason, *stays))
+    def __init__(self, outcome: Outcome, reason: Failure | str = "") -> None:
+        super().__init__(reason_from(reason))
         self.outcome = outcome
         self.failure = Failure.of(reason)
-        self.stays = stays
 
 
 class Report(RunReport[RecoveryRequest]):

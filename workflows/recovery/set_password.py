@@ -120,4 +120,4 @@ async def _confirm_plan(run: Run) -> None:
         evidence = [check.evidence for check in run.plan.refusals]
         run.target = before
         why = Failure.of("the logins have changed since the plan was approved", *evidence)
-        raise Ended(Outcome.REFUSED, why, run.unchanged)
+        raise Ended(Outcome.REFUSED, why)

@@ -51,6 +51,4 @@ async def _confirm_data(run: Run, pods: list[str]) -> None:
         each.name for each in run.target.candidates if logs.get(each.name) not in (None, each.fingerprint)
     ]
     if changed:
-        raise Ended(
-            Outcome.REFUSED, f"the data of {', '.join(changed)} has changed since the plan", run.unchanged
-        )
+        raise Ended(Outcome.REFUSED, f"the data of {', '.join(changed)} has changed since the plan")

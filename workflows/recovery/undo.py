@@ -41,7 +41,7 @@ async def _confirm_old_data(run: Run) -> None:
     if run.plan.refusals or run.target.token != approved:
         evidence = [check.evidence for check in run.plan.refusals]
         changed = Failure.of("the old data has changed since the plan was approved", *evidence)
-        raise Ended(Outcome.REFUSED, changed, run.unchanged)
+        raise Ended(Outcome.REFUSED, changed)
 
 
 async def _switch_and_start(run: Run) -> Success:

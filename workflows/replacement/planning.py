@@ -17,7 +17,7 @@ with workflow.unsafe.imports_passed_through():
     from activities.preflight import PreflightActivities
     from replace_etcd.models import changed
     from replace_etcd.models.audit import EventKind
-    from replace_etcd.models.ending import CHANGED_SINCE_APPROVAL, Refusal
+    from replace_etcd.models.ending import CHANGED_SINCE_APPROVAL, Refusal, Restoration, Statement
     from replace_etcd.models.failure import Failure
     from replace_etcd.models.phase import Phase
     from replace_etcd.models.plan import Plan, Resume
@@ -33,7 +33,7 @@ async def make_plan(run: Run) -> None:
     """Check everything before the first change. If a check refuses, the run ends as refused."""
     plan = await _preflight(run)
     if plan.target is None:
-        run.report.fail(Outcome.REFUSED, Refusal.by(plan.refusals), nothing_changed())
+        run.report.fail(Outcome.REFUSED, Refusal.by(plan.refusals), nothing_changed(run))
     _adopt(run, plan, plan.target)
 
 
@@ -48,13 +48,13 @@ async def wait_for_approval(run: Run) -> None:
     """Wait for `approve`, and then check that the approval covers a new plan. An approval outlasts a reset."""
     if not (run.resets.latest and run.shown_plan and run.questions.approved):
         run.shown_plan = run.plan
-        if declined := await run.ask_for_approval(run.request.limits.approval, nothing_changed()):
-            run.report.fail(Outcome.DECLINED, *declined)
+        if declined := await run.ask_for_approval(run.request.limits.approval):
+            run.report.fail(Outcome.DECLINED, declined, nothing_changed(run))
         run.enter(Phase.PREFLIGHT)
         await make_plan(run)
     shown = run.shown_plan
     if why := why_not_covered(shown.target or run.target, shown.drained, run.plan, run.target):
-        run.report.fail(Outcome.REFUSED, why, nothing_changed())
+        run.report.fail(Outcome.REFUSED, why, nothing_changed(run))
 
 
 async def take_approval_of_parent(run: Run, parent: Parent) -> None:
@@ -64,13 +64,13 @@ async def take_approval_of_parent(run: Run, parent: Parent) -> None:
         why_not = not_approved(
             [f"the plan for {run.target.replica} is not the approved plan"], run.target.user_cluster
         )
-        run.report.fail(Outcome.REFUSED, why_not, nothing_changed())
+        run.report.fail(Outcome.REFUSED, why_not, nothing_changed(run))
     # The worker accepts only an approver who has signed in to the HTTP API, which the audit database shows.
     if run.plan.needs_verified_approval:
         if why := await run.audit.why_not_verified(
             EventKind.APPROVED, parent.approval, parent.approval_sent_as
         ):
-            run.report.fail(Outcome.REFUSED, why, nothing_changed())
+            run.report.fail(Outcome.REFUSED, why, nothing_changed(run))
         await parent.forget_unverified_node_down(run.audit)
     run.shown_plan = run.shown_plan or run.plan
     run.questions.approve(parent.approval, parent.approval_sent_as)
@@ -117,12 +117,13 @@ async def confirm_plan(run: Run) -> None:
         raise StepFailed("preflight", "Moved", CHANGED)
 
 
-def nothing_changed() -> str:
-    """Say that the run has ended before its first change; after a workflow reset, older changes may exist."""
+def nothing_changed(run: Run) -> Statement:
+    """The closing statement of a run that has only planned, with what its last preflight has found left."""
+    if left := run.steps.journal.leftovers:
+        return Restoration("this run has only planned", left)
     info = workflow.info()
-    if info.run_id == info.first_execution_run_id:
-        return "nothing was changed"
-    return "this run changed nothing; changes of the earlier run are in its record, if it has one"
+    is_reset = info.run_id != info.first_execution_run_id  # the run before the reset may have made changes
+    return "this run changed nothing" if is_reset else "nothing was changed"
 
 
 async def _preflight(run: Run) -> Plan:

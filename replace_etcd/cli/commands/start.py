@@ -262,7 +262,7 @@ async def _withdraw(run: Run) -> None:
     if progress and progress.phase in (Phase.PREFLIGHT, Phase.WAITING_FOR_APPROVAL):
         with suppress(RPCError):  # the run has just ended
             await run.cancel()
-            print_message(f"{run.id} is cancelled, because its plan was not approved; nothing was changed")
+            print_message(f"{run.id} is cancelled, because its plan was not approved")
 
 
 async def start_on_shared_worker(client: Client, request: Request) -> Run:

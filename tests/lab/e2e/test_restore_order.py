@@ -120,7 +120,7 @@ async def test_api_servers_are_stopped_first_and_started_last(tmp_path: Path) ->
         damaged = tmp_path / "damaged.db"
         damaged.write_bytes(snapshot.read_bytes()[:-1000])
         code, said = await typed(product, tmp_path, SCRIPT, NAMESPACE, damaged, IMAGE)
-        assert (code, "its data were not changed" in said) == (1, True), said
+        assert (code, "neither etcd nor its data" in said) == (1, True), said
         assert scaled(tmp_path / "audit.log") == [], said
 
         code, said = await typed(product, tmp_path, SCRIPT, NAMESPACE, snapshot, IMAGE)

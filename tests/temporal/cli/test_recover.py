@@ -112,11 +112,13 @@ async def test_a_refused_plan_shows_its_refusal_once(client, terminal, script, u
         name="source", verdict=Verdict.REFUSE, evidence="no data can be restored", remedy="name a file"
     )
     script.answers["examine_data"] = script.answers["examine_data"].model_copy(update={"checks": [refusal]})
+    observed = EtcdNow(voters=3, healthy=0)
+    script.answers["delete_recovery_record"] = StepResult(finished_at=LATER, etcd=observed)
     async with working(client, script):
         answer = await terminal("recover", user_cluster, "--watch")
     assert answer.code == 3
     assert answer.out.count("no data can be restored") == 1
-    assert answer.out.endswith("refused: etcd and its data were not changed\n")
+    assert answer.out.endswith("refused: this run has changed neither etcd nor its data\n")
     assert "will" not in answer.out
 
 
