@@ -54,6 +54,7 @@ class SurveyActivities(Activities):
             not_compared=sum(etcd.is_only_serving for etcd in etcds),
             not_examined=sum(etcd.is_only_ready for etcd in etcds),
             not_seen=not_seen,
+            is_incomplete=bool(found.not_seen or left_out),
             cluster=cluster,
         )
 

@@ -17,6 +17,7 @@ from replace_etcd.models.steps import PreflightResult
 from replace_etcd.observation.reading import read_once
 from replace_etcd.preflight.attempt import TRIES, PreflightAttempt
 from replace_etcd.preflight.plan import plan_replacement
+from replace_etcd.preflight.remains import what_remains
 from replace_etcd.steps.step import MONTH, step
 
 
@@ -39,7 +40,11 @@ class PreflightActivities(Activities):
             may_be_retried=info.attempt < TRIES,
         )
         plan = await plan_replacement(attempt)
+        left = await what_remains(self._tools, request.user_cluster, plan)
         # A workflow cannot read settings, so `as_made_by` adds the worker's cluster and its policy for approvals.
-        return PreflightResult(
-            plan=await as_made_by(self._tools, plan), run_id=attempt.run_id, note=summary_of(plan.checks)
+        return PreflightResult.of(
+            *left,
+            plan=await as_made_by(self._tools, plan),
+            run_id=attempt.run_id,
+            note=summary_of(plan.checks),
         )

@@ -119,7 +119,7 @@ class ReplaceFailedReplicas(TakesAnswers):
         if replicas.request.dry_run:
             return Outcome.PLANNED if planned else Outcome.REFUSED, ""
         if planned and not replicas.state.approved and (why := await self._approval.why_not_approved()):
-            return Outcome.DECLINED, f"{why}; nothing was changed"
+            return Outcome.DECLINED, f"{why}; no replacement was started"
         # Temporal repeats an approval after a reset of the workflow. Notice such a reset before any child starts.
         self._resets.note_approval()
         reason = await self._replace_all()
@@ -131,9 +131,7 @@ class ReplaceFailedReplicas(TakesAnswers):
         if replicas.held:
             return Outcome.LEFT_INCOMPLETE
         of_ended = worst_outcome(replicas.state.replicas)
-        is_any_left = (
-            replicas.at(Stage.PLANNED) or replicas.at(Stage.ALREADY_RUNNING) or replicas.state.left_out
-        )
+        is_any_left = replicas.at(Stage.PLANNED, Stage.ALREADY_RUNNING) or replicas.state.may_lack_replicas
         return Outcome.REFUSED if is_any_left and of_ended is Outcome.REPLACED else of_ended
 
     async def _replace_all(self) -> str:

@@ -205,8 +205,8 @@ class Continued(Message):
     cluster: IfSet[ClusterIdentity | None] = None
     without_quorum: IfSet[int] = 0
     """How many of the etcd clusters had no quorum when they were found."""
-    left_out: IfSet[int] = 0
-    """For how many failed replicas the state had no room."""
+    may_lack_replicas: IfSet[bool] = False
+    """Whether a failed replica may have no row: its namespace could not be read, or the state had no room."""
 
 
 class FailedReplicasResult(ReplacementResult):
@@ -295,12 +295,12 @@ def in_words(replicas: Iterable[FailedReplica]) -> str:
 
 def health_in_words(state: Continued) -> str:
     """Count a fleet's etcd clusters by their health. That is inferred from the outcomes, and not observed again."""
-    healthy = sum(each.state in (Outcome.REPLACED, Stage.RECOVERED) for each in state.replicas)
-    endangered = len(state.replicas) - healthy - state.without_quorum
+    serving = sum(each.state in (Outcome.REPLACED, Stage.RECOVERED) for each in state.replicas)
+    endangered = len(state.replicas) - serving - state.without_quorum
     groups = {
         "without a quorum": state.without_quorum,
         "with a failed member, where one more failure may lose the quorum": endangered,
-        "healthy again": healthy,
+        "whose failed member serves again": serving,
     }
     return as_line(*(f"{counted(count, 'etcd cluster')} {how}" for how, count in groups.items() if count > 0))
 

@@ -365,8 +365,8 @@ class ClosingInput(StepInput):
     excerpt: Internal[Excerpt | None] = Field(default=None, alias="typed_excerpt")
 
 
-class PreflightResult(StepResult):
-    """The result of the preflight."""
+class PreflightResult(LeftInPlace):
+    """The result of the preflight. `left` has what a run leaves in the cluster if it ends with this plan."""
 
     plan: Plan
     run_id: IfSet[str] = ""

@@ -161,6 +161,8 @@ class SurveyResult(StepResult):
     not_examined: IfSet[int] = 0
     not_seen: list[str] = []
     """A message, with a remedy, for everything that the worker may not read or did not list."""
+    is_incomplete: IfSet[bool] = False
+    """Whether a failed member may be missing from `etcds`. Other messages in `not_seen` only concern the evidence."""
     cluster: IfSet[ClusterIdentity | None] = None
 
 

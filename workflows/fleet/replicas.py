@@ -113,7 +113,8 @@ class FailedReplicas:
         self.state.not_seen = [each[:LONGEST_NOT_SEEN] for each in seen.not_seen[:MOST_NOT_SEEN]]
         if (more := len(seen.not_seen) - MOST_NOT_SEEN) > 0:
             self.state.not_seen.append(f"{more} more could not be read")
-        self.state.left_out = left_out = len(etcds) - len(rows)
+        left_out = len(etcds) - len(rows)
+        self.state.may_lack_replicas = seen.is_incomplete or left_out > 0
         if left_out:
             self.state.not_seen.append(
                 f"{left_out} more {'has' if left_out == 1 else 'have'} failed: start again"
@@ -373,5 +374,5 @@ def _ending(cause: BaseException | None) -> tuple[Outcome, str, ReplacementResul
         result = ReplacementResult.model_validate(cause.details[0])
         return result.outcome_to_act_on, cause.message, result
     if isinstance(cause, CancelledError):
-        return Outcome.CANCELLED, "cancelled before the member was removed; all changes are rolled back", None
+        return Outcome.CANCELLED, "cancelled before the member was removed", None
     return Outcome.INTERRUPTED, f"ended from outside: {cause}", None

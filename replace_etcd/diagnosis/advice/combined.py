@@ -155,19 +155,19 @@ def _without_rollout(
     remedy: Remedy, members: Sequence[MemberEvidence], stateful_set: StatefulSet, *, is_in_run: bool
 ) -> Remedy:
     """Halt rollouts before a remedy that may lead to an edit of the template, because etcd lacks these members."""
-    # Without a rollout, an edit reaches only a pod that is deleted.
     reasons = [why for why in remedy.advice.why if why != as_sentence(RETRIES)]
     remedy = Remedy.from_advice(remedy.advice.model_copy(update={"why": reasons})).because(KEEP_ON_DELETE)
+    stop = remedy_to_stop_rollouts(stateful_set)
+    if not is_in_run:  # the next diagnosis advises the repair that restarts the pods
+        return joined([*filter(None, [stop]), remedy, Remedy.of(DIAGNOSE_AGAIN)])
     namespace = stateful_set.namespace
-    for member in members:
+    for member in members:  # without a rollout, an edit reaches only a pod that is deleted
         if member.pod and not why_not_deleted(member):
             remedy = remedy.then(
                 ["if you have edited the template, run ", kubectl.delete_pod(namespace, member.name)]
             )
-    if not (stop := remedy_to_stop_rollouts(stateful_set)):
+    if not stop:
         return remedy
-    if not is_in_run:  # the next diagnosis has the command that finishes the rollout
-        return stop.followed_by(remedy, Remedy.of(DIAGNOSE_AGAIN))
     resume = ours("recover", user_cluster=namespace, stateful_set=stateful_set.name)
     afterwards: Sentence = [
         "once the run has ended, ",

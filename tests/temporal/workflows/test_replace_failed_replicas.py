@@ -117,7 +117,7 @@ async def test_one_approval_replaces_all(whole):
         " 2 failed replicas of node-2: waiting for approval: 2 planned; to be replaced, 5 at"
     )
     assert told[1:] == [
-        "node-2: 2 etcd clusters healthy again. 2 failed replicas of node-2: replaced: 2 replaced"
+        "node-2: 2 etcd clusters whose failed member serves again. 2 failed replicas of node-2: replaced: 2 replaced"
     ]
     assert {each.workflow_id for each in whole.script.notices} == {run.id}  # nobody is told of each replica
     events = [each for each in whole.script.events if each.workflow_id == run.id]

@@ -4,9 +4,11 @@ import pytest
 
 from replace_etcd.models import changed
 from replace_etcd.models.phase import Phase
+from replace_etcd.models.plan import Check
 from replace_etcd.models.recovery import Procedure
 from replace_etcd.models.result import Outcome
-from replace_etcd.models.steps import LeftInPlace
+from replace_etcd.models.steps import LeftInPlace, PreflightResult
+from tests.support.scripted.script import PLAN
 from tests.unit.wiring.in_memory_temporal import Fails, Run, meanwhile, person, results
 from tests.unit.wiring.runs import Case
 from tests.unit.wiring.situations.cluster import FIRST, HEALTHY
@@ -52,3 +54,17 @@ def test_declined_recovery_says_what_has_become_of_an_unfinished_run(phase, stat
     observed = results(delete_recovery_record=LeftInPlace(etcd=HEALTHY))
     result = result_of(recovery(Procedure.RESTORE), continues(phase), observed, person("nothing"))
     assert (result.outcome, result.reason.rpartition("; ")[2]) == (Outcome.DECLINED, statement)
+
+
+def test_refusal_names_what_the_preflight_has_found_left():
+    refused = changed(PLAN, target=None, checks=[Check.refuse("quorum", "1 of 3", "recover")])
+    clean = result_of(replacement, results(preflight=PreflightResult(plan=refused)))
+    assert clean.reason.endswith("; nothing was changed")
+    result = result_of(replacement, results(preflight=PreflightResult.of("a trial Pod", plan=refused)))
+    assert result.reason.endswith("; this run has only planned, but: a trial Pod")
+    assert result.left == ["a trial Pod"]
+
+
+def test_record_that_a_run_has_taken_over_is_not_left():
+    result = result_of(replacement, results(preflight=PreflightResult.of("a record", plan=PLAN)))
+    assert (result.outcome, result.left) == (Outcome.REPLACED, [])

@@ -142,7 +142,7 @@ def test_last_error_of_a_script_is_quoted(log, error):
 def test_progress_of_a_script_is_not_called_an_error():
     diagnosis = diagnosis_with(in_loop("INFO preparing\nINFO tidying up\n"))
     assert "INFO tidying up" in diagnosis.summary
-    assert diagnosis.next.remedy.sentence.startswith("read the log of etcd-1")
+    assert diagnosis.next.remedy.advice.steps[1].text.startswith("read the log of etcd-1")
 
 
 @pytest.mark.parametrize("is_running", [False, True])

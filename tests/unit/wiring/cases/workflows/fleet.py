@@ -42,7 +42,7 @@ def surveyed(*namespaces, **fields):
             | fields,
         )
 
-    return Named("", etcds=[*map(etcd, namespaces)], cluster=None, not_seen=[])
+    return Named("", etcds=[*map(etcd, namespaces)], cluster=None, not_seen=[], is_incomplete=False)
 
 
 def child_ends(outcome):
