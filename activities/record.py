@@ -30,9 +30,9 @@ from replace_etcd.models.failure import Failure
 from replace_etcd.models.phase import BEFORE_THE_EDIT, Phase
 from replace_etcd.models.record import Record
 from replace_etcd.models.recovery import Action
-from replace_etcd.models.recovery_steps import FencedInput, ReasonInput, RecoveryInput
+from replace_etcd.models.recovery_steps import FencedInput, ReasonInput, RecoveryEndInput, RecoveryInput
 from replace_etcd.models.result import EtcdNow, Outcome
-from replace_etcd.models.steps import ClosingInput, LeftInPlace, StepInput, StepResult
+from replace_etcd.models.steps import ClosingInput, EndInput, LeftInPlace, StepInput, StepResult
 from replace_etcd.observation.replica import now_of
 from replace_etcd.record import ownership
 from replace_etcd.record.config_map import new_record, record_data
@@ -77,7 +77,7 @@ class RecordActivities(Activities):
         restores=True,
         priority=FIRST,
     )
-    async def delete_replacement_record(self, input: StepInput) -> LeftInPlace:
+    async def delete_replacement_record(self, input: EndInput) -> LeftInPlace:
         """Delete the record, once no earlier attempt of this run can change anything.
 
         Idempotent: a missing record counts as deleted, and the deletion is conditional on UID and resourceVersion.
@@ -144,7 +144,7 @@ class RecoveryRecordActivities(RecoveryActivities):
         restores=True,
         priority=FIRST,
     )
-    async def delete_recovery_record(self, input: RecoveryInput) -> LeftInPlace:
+    async def delete_recovery_record(self, input: RecoveryEndInput) -> LeftInPlace:
         """Delete the record, once no earlier attempt can change anything. A missing record counts as deleted."""
         is_verified = input.fence.phase is Phase.RESTORING and input.target.action is Action.RESTORE
         etcd = None if is_verified else await self._observe_outcome(input)
@@ -227,15 +227,20 @@ async def _find_or_take_over(tools: Toolbox, input: FencedInput, wanted: Record)
 
 
 async def _delete(
-    tools: Toolbox, input: FencedInput, config_map: ConfigMap, record: Record, etcd: EtcdNow | None
+    tools: Toolbox,
+    input: EndInput | RecoveryEndInput,
+    config_map: ConfigMap,
+    record: Record,
+    etcd: EtcdNow | None,
 ) -> None:
     name = tools.settings.record
     namespace = input.target.user_cluster
     await tools.cluster.delete(
         CONFIG_MAP, name, namespace, uid=config_map.uid, version=config_map.resource_version
     )
-    outcome = Outcome.ROLLED_BACK if input.fence.phase is Phase.ROLLING_BACK else record.kind.success
-    send_event(tools, record, Outcome.LEFT_INCOMPLETE if etcd and etcd.missing else outcome)
+    plain = Outcome.ROLLED_BACK if input.fence.phase is Phase.ROLLING_BACK else record.kind.success
+    is_contradicted = etcd and etcd.missing and input.outcome in (None, Outcome.CANCELLED)
+    send_event(tools, record, Outcome.LEFT_INCOMPLETE if is_contradicted else input.outcome or plain)
 
 
 async def _get(tools: Toolbox, input: FencedInput) -> ConfigMap | None:

@@ -210,6 +210,7 @@ class RestoreInterruptedReplacement:
         before = f"before that: {found.reason}" if found.reason else ""
         settled = await self._settle_removal(taken)
         if not settled.may_be_sent:
+            steps.outcome_of_rollback = Outcome.INTERRUPTED
             await compensations.roll_back()
             statements: list[Statement] = [ended, before, steps.journal.restoration]
             if not steps.is_rollback_incomplete:

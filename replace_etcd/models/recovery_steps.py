@@ -84,6 +84,13 @@ class ReasonInput(RecoveryInput):
     outcome: Outcome | None = None
 
 
+class RecoveryEndInput(RecoveryInput):
+    """The input of the step that deletes the record."""
+
+    outcome: Outcome | None = None
+    """The run's outcome for the last Event; None for a plain success or a plain rollback."""
+
+
 class TargetUpdated(StepResult):
     """The result of a step that has found something that later steps need."""
 

@@ -365,6 +365,13 @@ class ClosingInput(StepInput):
     excerpt: Internal[Excerpt | None] = Field(default=None, alias="typed_excerpt")
 
 
+class EndInput(StepInput):
+    """The input of the step that deletes the record."""
+
+    outcome: Outcome | None = None
+    """The run's outcome for the last Event; None for a plain success or a plain rollback."""
+
+
 class PreflightResult(LeftInPlace):
     """The result of the preflight. `left` has what a run leaves in the cluster if it ends with this plan."""
 

@@ -26,7 +26,7 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.phase import Phase, further
     from replace_etcd.models.recovery_steps import FencedInput
     from replace_etcd.models.request import Limits
-    from replace_etcd.models.result import Step
+    from replace_etcd.models.result import Outcome, Step
     from replace_etcd.models.step_words import doing
     from replace_etcd.models.steps import Fence, LeftInPlace, StepResult
     from replace_etcd.steps.step import options_of
@@ -128,6 +128,8 @@ class StepRunner:
         """Whether `to_undo` also covers the changes of earlier runs."""
         self.is_rollback_incomplete = False
         """Whether a compensation of the last rollback has left something for another run."""
+        self.outcome_of_rollback: Outcome | None = None
+        """The outcome that follows the rollback, if that is not `rolled_back`."""
         self._point_of_no_return = point_of_no_return
         self._compensations_of = compensations_of
         self._changed = changed
@@ -164,6 +166,7 @@ class StepRunner:
         self.phase = Phase.PREFLIGHT
         self.furthest = Phase.PREFLIGHT
         self.is_rollback_incomplete = False
+        self.outcome_of_rollback = None
         self.to_undo.clear()
         self.journal.note_health(None)
         self.journal.forget_restored()

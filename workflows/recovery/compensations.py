@@ -21,12 +21,16 @@ with workflow.unsafe.imports_passed_through():
     from activities.recovery_workloads import RecoveryWorkloadActivities as Workloads
     from activities.repair_space import RepairSpaceActivities as Database
     from activities.repair_template import RepairTemplateActivities as Template
+    from replace_etcd.models.result import Outcome
 
 
 @saga.compensation(undoes=[Record.claim_recovery_record])
 async def delete_recovery_record(steps: Steps) -> None:
     """Release the lock. This comes last, because every other compensation needs the record."""
-    await steps.run_compensation(Record.delete_recovery_record)
+    incomplete = Outcome.LEFT_INCOMPLETE if steps.is_rollback_incomplete else None
+    await steps.run_compensation(
+        Record.delete_recovery_record, outcome=steps.outcome_of_rollback or incomplete
+    )
 
 
 @saga.compensation(

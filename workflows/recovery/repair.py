@@ -76,7 +76,7 @@ async def carry_out(run: Run) -> Success:
     await put_back(run)
     verified = await run.step(Members.verify_repair)
     await run.step(Pods.restore_service_of_members)
-    await run.step(Record.delete_recovery_record)
+    await run.step(Record.delete_recovery_record, outcome=run.failure_outcome)
     run.report.members, diagnosis = verified.members, verified.diagnosis
     left = [] if diagnosis.is_healthy or not diagnosis.next else [diagnosis.next.remedy]
     staying = [f"this change stays: {change}" for change in changes_in_words(repair.edits)]

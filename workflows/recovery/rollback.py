@@ -64,6 +64,12 @@ async def roll_back_and_end(run: Run, error: Ended | Stopped | StepFailed) -> Re
     has_begun = has_made_changes(run)
     if isinstance(error, StepFailed) and error.lost_lock:
         run.report.fail(Outcome.LEFT_INCOMPLETE if has_begun else Outcome.REFUSED, error.failure, GIVES_UP)
+    if isinstance(error, Ended):
+        run.steps.outcome_of_rollback = error.outcome
+    elif isinstance(error, Stopped):
+        run.steps.outcome_of_rollback = Outcome.CANCELLED
+    elif not has_begun:
+        run.steps.outcome_of_rollback = Outcome.REFUSED
     has_run_steps = bool(run.steps.to_undo)
     try:
         if has_run_steps:
@@ -155,6 +161,7 @@ async def roll_back_or_close(steps: Steps, taken: RecoveryTakenOver, ended: str)
         reason = reason_fields(ended, state)
         await steps.run_compensation(Record.note_recovery_reason, outcome=Outcome.INTERRUPTED, **reason)
         return [ended, state]
+    steps.outcome_of_rollback = Outcome.INTERRUPTED
     await roll_back(steps, after=taken.furthest)
     procedure = procedure_of(taken.target)
     lasting = (

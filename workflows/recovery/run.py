@@ -127,6 +127,11 @@ class Run(BaseRun[RecoveryRequest, Steps, Report]):
         self.steps.retarget(target)
 
     @property
+    def failure_outcome(self) -> Outcome | None:
+        """The outcome if the run fails although its steps are done, because a cause is not cured."""
+        return Outcome.LEFT_INCOMPLETE if self.uncured else None
+
+    @property
     def with_volume(self) -> list[str]:
         """The pods that keep their volumes."""
         return [member.pod for member in self.target.members if not member.needs_volume]

@@ -32,7 +32,7 @@ async def carry_out(run: Run) -> Success:
     await run.step(Workloads.delete_recovery_pods)        # a volume may be attached to only one node
     diagnosis = (reached := await run.step(Pods.start_held_back_pods)).diagnosis
     await run.step(Pods.restore_service_of_members)       # the Service publishes unready pods until now
-    await run.step(Record.delete_recovery_record)
+    await run.step(Record.delete_recovery_record, outcome=run.failure_outcome)
     run.report.members = reached.members
     run.note_verified([each.pod for each in diagnosis.failed])  # etcd's health, for the result
     done = f"etcd has a quorum with {', '.join(sorted(pods))}, which OrderedReady held back; nothing was restored"

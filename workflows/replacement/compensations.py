@@ -35,7 +35,7 @@ async def delete_replacement_record(steps: Steps) -> None:
     If the failed pod stays stopped, the record stays for the run that finishes the replacement.
     """
     if not steps.is_rollback_incomplete:
-        await steps.run_compensation(Record.delete_replacement_record)
+        await steps.run_compensation(Record.delete_replacement_record, outcome=steps.outcome_of_rollback)
 
 
 @saga.compensation(undoes=[Node.take_node, Node.cordon_node, DeadNode.taint_dead_node])

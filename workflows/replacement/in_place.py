@@ -79,7 +79,7 @@ async def replace_member(run: Run) -> None:
     run.report.members = (await run.step(Verification.verify_replacement, **run.new_member)).members
     await compare_and_delete_old_data(run)                        # if the wipe has only set that data aside
     if not run.target.other_members:                              # otherwise the next member follows
-        await run.step(Record.delete_replacement_record)
+        await run.step(Record.delete_replacement_record, outcome=run.report.failure_outcome)
 # fmt: on
 
 

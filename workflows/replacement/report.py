@@ -37,6 +37,11 @@ class Report(RunReport[ReplacementRequest]):
         """The complete comparison of the members after the latest replacement; None for a small etcd."""
         self.copies_of_old_data: list[str] = []
 
+    @property
+    def failure_outcome(self) -> Outcome | None:
+        """The outcome if the run fails although its new members vote, because the members have different data."""
+        return Outcome.LEFT_INCOMPLETE if self.compared and self.compared.difference else None
+
     def finish_replaced(self, replica: str, reason: Failure) -> ReplacementResult:
         """End a run whose new members vote. The run fails if the members have different data."""
         compared = self.compared
@@ -45,8 +50,8 @@ class Report(RunReport[ReplacementRequest]):
         if etcd := self._journal.etcd:
             self._journal.note_health(changed(etcd, data=DIFFERENT if compared.difference else NOT_COMPARED))
         doubt = unequal_data(compared, self.request.user_cluster, replica, self._journal.kept)
-        if compared.difference:
-            self.fail(Outcome.LEFT_INCOMPLETE, Failure.of(doubt, reason))
+        if outcome := self.failure_outcome:
+            self.fail(outcome, Failure.of(doubt, reason))
         return self.finish(Outcome.REPLACED, Failure.of(doubt, reason))
 
     def finish(self, outcome: Outcome, reason: Failure | str = "", *stays: Statement) -> ReplacementResult:

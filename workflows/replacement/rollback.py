@@ -86,6 +86,7 @@ class Rollback(Holds):
             nothing_begun = error.name == "claim_replacement_record"
             outcome = Outcome.REFUSED if nothing_begun else Outcome.LEFT_INCOMPLETE
             self._report.fail(outcome, error.failure, GIVES_UP)
+        self._steps.outcome_of_rollback = Outcome.CANCELLED if stopped else None
         try:
             await self._roll_back_all_changes(error.failure)
         except StepFailed as lost:

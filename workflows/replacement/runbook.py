@@ -94,7 +94,7 @@ async def replace_member(run: Run) -> None:
     run.enter(Phase.VERIFYING)
     run.report.members = (await run.step(Verification.verify_replacement, **run.new_member)).members
     await compare_and_delete_old_data(run)                                # if the wipe has only set that data aside
-    await run.step(Record.delete_replacement_record)
+    await run.step(Record.delete_replacement_record, outcome=run.report.failure_outcome)
 
 
 async def _leave_volume(run: Run) -> None:

@@ -13,7 +13,7 @@ from replace_etcd.kubernetes.objects import Object
 from replace_etcd.models.errors import Forbidden
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.result import Outcome
-from replace_etcd.models.steps import ClosingInput, HoldInput, StepInput
+from replace_etcd.models.steps import ClosingInput, EndInput, HoldInput, StepInput
 from replace_etcd.record import events
 from replace_etcd.steps.toolbox import Toolbox
 from tests.support.activity_harness import IDENTITY, SETTINGS, ActivityHarness
@@ -63,7 +63,7 @@ async def test_final_event_is_written_when_the_record_is_deleted(harness, monkey
     await harness.claim()
     await harness.run(
         RecordActivities(harness.tools).delete_replacement_record,
-        harness.input(StepInput, Phase.ROLLING_BACK),
+        harness.input(EndInput, Phase.ROLLING_BACK),
     )
     assert {event["reason"] for event in await told(harness, 2)} >= {reason}
 

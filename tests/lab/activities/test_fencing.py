@@ -34,7 +34,7 @@ from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Backup, Member
 from replace_etcd.models.record import TAKEN_BY_HAND, Record
 from replace_etcd.models.result import Outcome
-from replace_etcd.models.steps import RemovalInput, StepInput, UncordonInput
+from replace_etcd.models.steps import EndInput, RemovalInput, StepInput, UncordonInput
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.steps.toolbox import TemporalIdentity, Toolbox
 from replace_etcd.temporal.runs import Chain
@@ -487,7 +487,7 @@ async def test_record_is_not_recreated_after_the_run_has_deleted_it(
 async def test_deleting_the_record_comes_last_and_is_idempotent(harness: ActivityHarness) -> None:
     await harness.claim()
     record = RecordActivities(harness.tools)
-    input = harness.input(StepInput, Phase.VERIFYING)
+    input = harness.input(EndInput, Phase.VERIFYING)
     await harness.run(record.delete_replacement_record, input)
     await harness.run(record.delete_replacement_record, input)
     assert await harness.cluster.get(CONFIG_MAP, SETTINGS.record, harness.target.user_cluster) is None

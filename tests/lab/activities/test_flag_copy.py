@@ -10,7 +10,7 @@ from replace_etcd.kubernetes.objects import Object
 from replace_etcd.models.errors import PreconditionFailed
 from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.phase import Phase
-from replace_etcd.models.steps import StepInput
+from replace_etcd.models.steps import EndInput, StepInput
 from replace_etcd.record import watchdog
 from replace_etcd.record.fence import fenced
 from replace_etcd.record.watchdog import watchdog_of_edit
@@ -81,7 +81,7 @@ async def test_the_template_names_a_copy_until_the_end(by_config_map: ActivityHa
     await restarted_with(harness, COPY)
     await harness.run(activities.restore_initial_cluster_state, harness.input(StepInput))
     await restarted_with(harness, ORIGINAL)
-    await harness.run(RecordActivities(harness.tools).delete_replacement_record, harness.input(StepInput))
+    await harness.run(RecordActivities(harness.tools).delete_replacement_record, harness.input(EndInput))
     assert await config_map(harness, COPY) is None
     assert await config_map(harness, ORIGINAL) == before
 
@@ -93,7 +93,7 @@ async def test_a_pod_that_is_not_restarted_keeps_the_copy_as_long_as_it_lives(
     await harness.run(activities.join_existing_on_delete, harness.input(StepInput))
     await restarted_with(harness, COPY)
     await harness.run(activities.restore_flag_and_strategy, harness.input(StepInput, Phase.ROLLING_BACK))
-    rolling_back = harness.input(StepInput, Phase.ROLLING_BACK)
+    rolling_back = harness.input(EndInput, Phase.ROLLING_BACK)
     await harness.run(RecordActivities(harness.tools).delete_replacement_record, rolling_back)
     assert await config_map(harness, COPY) is not None
     await restarted_with(harness, ORIGINAL)
@@ -142,7 +142,7 @@ async def test_an_object_with_the_name_of_the_copy_that_is_not_ours_is_left_alon
             StatefulSetActivities(harness.tools).join_existing_on_delete, harness.input(StepInput)
         )
     assert flag_of(await harness.stateful_set(), harness.target) == ORIGINAL
-    await harness.run(RecordActivities(harness.tools).delete_replacement_record, harness.input(StepInput))
+    await harness.run(RecordActivities(harness.tools).delete_replacement_record, harness.input(EndInput))
     found = await config_map(harness, COPY)
     assert found is not None
     assert found["data"] == {"a": "b"}
