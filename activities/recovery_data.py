@@ -23,7 +23,6 @@ from replace_etcd.kubernetes.edits.scale import size_of, with_size
 from replace_etcd.kubernetes.edits.stateful_set import pods_of
 from replace_etcd.kubernetes.pods.kept_data import recoveries_of
 from replace_etcd.models import changed
-from replace_etcd.models.data_volume import HostPath
 from replace_etcd.models.errors import (
     CommandFailed,
     NoProgress,
@@ -68,7 +67,7 @@ from replace_etcd.recovery.answers import (
 from replace_etcd.recovery.equal_data import check_equal_data
 from replace_etcd.recovery.etcd_files import identity
 from replace_etcd.recovery.held_back.plan import pods_to_start, with_held_back_pods
-from replace_etcd.recovery.kept_data.plan import check_other_etcd, plan_deletion, plan_undo
+from replace_etcd.recovery.kept_data.plan import plan_deletion, plan_undo
 from replace_etcd.recovery.kept_data.verdicts import must_all_serve
 from replace_etcd.recovery.need import action_instead
 from replace_etcd.recovery.peer_urls.plan import DnsNames, check_hooks
@@ -264,17 +263,10 @@ class RecoverySourceActivities(RecoveryActivities):
             else:
                 listings = await gather(*(volume.list_kept() for volume in volumes))
                 target, checks = plan_deletion(target, [entry for listing in listings for entry in listing])
-                checks += [] if any_refusal(checks) else await self._check_deletion(target, volumes)
+                if not any_refusal(checks):
+                    danger = "the kept data may show which member is right"
+                    checks += await check_equal_data(self._tools, target, target.member_pods, danger)
         return TargetUpdated(target=target, checks=checks, note=checks[0].evidence)
-
-    async def _check_deletion(self, target: RecoveryTarget, volumes: Sequence[MemberVolume]) -> list[Check]:
-        """Check that the kept data belongs to this etcd, and that no difference between the members needs that data."""
-        checks = []
-        for volume in volumes:
-            if isinstance(volume.member.volume, HostPath):
-                checks += check_other_etcd(target, volume.name, (await search(volume, ())).logs)
-        danger = "the kept data may show which member is right"
-        return [*checks, *await check_equal_data(self._tools, target, target.member_pods, danger)]
 
     @step(
         "search the volumes for earlier data",

@@ -30,8 +30,10 @@ from replace_etcd.diagnosis.changes.memory import (
     remedy_to_raise,
     shortfall_of,
 )
+from replace_etcd.diagnosis.changes.safe_start import has_option, remedy_to_turn_off
 from replace_etcd.diagnosis.changes.template_proof import has_unproved_template
 from replace_etcd.diagnosis.evidence.doubts import has_slow_disk, unexplained_slowness
+from replace_etcd.diagnosis.evidence.empty_dir import why_to_decide
 from replace_etcd.diagnosis.evidence.health import is_only_sampled, why_unasked
 from replace_etcd.diagnosis.evidence.lost_quorum import may_regain_quorum
 from replace_etcd.diagnosis.evidence.member_state import states_in, unknown_among
@@ -69,10 +71,15 @@ from replace_etcd.etcd.command_results import denial_in
 from replace_etcd.etcd.etcdctl import belongs_to
 from replace_etcd.etcd.health import CLOSE_RAFT_INDEXES, ClusterHealth
 from replace_etcd.kubernetes.kubectl_commands import kubectl
-from replace_etcd.kubernetes.shapes.data_directory import data_ends_with_pod
+from replace_etcd.kubernetes.objects import NotFound
+from replace_etcd.kubernetes.shapes.container_options import etcd_options
+from replace_etcd.kubernetes.shapes.data_directory import data_ends_with_pod, locate_data
+from replace_etcd.kubernetes.shapes.disaster_recovery import VARIABLE as DISASTER_RECOVERY
+from replace_etcd.kubernetes.shapes.disaster_recovery import may_be_on
 from replace_etcd.kubernetes.shapes.hosted_etcd import is_of_runbook, read_etcd, why_not_in_place
 from replace_etcd.kubernetes.shapes.known_shapes import accepts_learners, recognise
 from replace_etcd.models.commands import Command, OurCommand, ours
+from replace_etcd.models.data_volume import EmptyDir
 from replace_etcd.models.etcd_diagnosis import (
     ActionKind,
     Cause,
@@ -132,7 +139,11 @@ def assess(
         run_kind = ActionKind.REPLACE if leads_to_plan else kind
         before = _refusal_of_recover(kind, remedy, incident)
         if changes_members or leads_to_plan:
-            before = before or _edit_before(run_kind, incident, procedure, which)
+            before = (
+                before
+                or _option_before(run_kind, observed)
+                or _edit_before(run_kind, incident, procedure, which)
+            )
         if before:
             why, remedy = before
             kind, diagnosis = ActionKind.REPAIR, ending_with(diagnosis, f"But {why}.")
@@ -167,6 +178,14 @@ def _refusal_of_recover(
     goes_on = any(step.text == DIAGNOSE_AGAIN for step in first.advice.steps)
     about = f"{refusal.name}: " if refusal.name.startswith("--") else ""
     return f"{about}{refusal.evidence}", first if goes_on else first.then(DIAGNOSE_AGAIN)
+
+
+def _option_before(kind: ActionKind, observed: Observation) -> tuple[str, Remedy] | None:
+    """Return why a replacement would be refused because of ETCD_DISASTER_RECOVERY, and how to turn that option off."""
+    if kind is not ActionKind.REPLACE or not (has_option(observed) and may_be_on(observed.container)):
+        return None
+    remedy = remedy_to_turn_off(observed.stateful_set, observed.container.name)
+    return f"no replacement starts while {DISASTER_RECOVERY} may be on", remedy
 
 
 def _edit_before(
@@ -416,7 +435,27 @@ def _replacement(
     # The preflight's sample may miss a wrong value. It compares every key only if the request names the replica.
     difference = observed.majority.sample.difference if observed.majority.sample else None
     named = pod if difference and not difference.reached and pod in difference.readings else None
-    return ActionKind.REPLACE, advise(f"replace {pod}", ours("start", **which, replica=named))
+    why = _why_source_is_needed(observed, diagnosis, pod)
+    command = ours("start", **which, replica=named, source=min(survivors, default=None) if why else None)
+    condition = ", but only if you want to give up its emptyDir" if why else ""
+    return ActionKind.REPLACE, advise(f"replace {pod}{condition}", command).because(why)
+
+
+def _why_source_is_needed(observed: Observation, diagnosis: EtcdDiagnosis, name: str) -> str:
+    """Return why the plan would refuse to replace this member's emptyDir without `--source`."""
+    own, container = observed.member(name).pod, observed.container.name
+    try:
+        volume = locate_data(observed.as_started(own), container).volume if own else None
+    except NotFound:  # the plan refuses such a pod for that reason
+        return ""
+    if not (own and isinstance(volume, EmptyDir)):
+        return ""
+    cause = next(each.cause for each in diagnosis.failed if each.pod == name)
+    if why := why_to_decide(own, container, volume, cause):
+        return why
+    if volume.in_memory and etcd_options(observed.container).stated("initial-cluster-state") != "existing":
+        return f"{volume} is in memory, so the new member may rejoin without its writes after a reboot of its node"
+    return ""
 
 
 def _is_named_by_initial_cluster(observed: Observation, pod: str, listed: list[Member]) -> bool:

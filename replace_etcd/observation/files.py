@@ -12,9 +12,8 @@ from replace_etcd.kubernetes.objects import Container, Resource
 from replace_etcd.kubernetes.pods.wipe import TOOLS
 from replace_etcd.kubernetes.shapes.config_maps import in_template
 from replace_etcd.kubernetes.shapes.container_options import etcd_options
-from replace_etcd.kubernetes.shapes.disaster_recovery import may_be_on
 from replace_etcd.kubernetes.shapes.hosted_etcd import is_of_runbook
-from replace_etcd.kubernetes.shapes.known_shapes import ENTRYPOINT, RECOVERY_MARKER, expects_entrypoint
+from replace_etcd.kubernetes.shapes.known_shapes import ENTRYPOINT, expects_entrypoint
 from replace_etcd.kubernetes.shapes.pod_template import (
     SHELLS,
     containers_with_hook,
@@ -112,8 +111,6 @@ class Scripts:
 
     entrypoint: Text | None
     """None if the template does not suggest that the image has start scripts."""
-    recovery_marker: Text
-    """Only read if the start scripts would act on this file."""
     hooks: dict[str, Text]
     """What each preStop hook runs, with each script's text in place of its path; by the pointer of its `lifecycle`."""
 
@@ -127,9 +124,7 @@ async def observe_scripts(tools: Toolbox, observed: Observation, pods: Collectio
 
     is_expected = expects_entrypoint(observed.stateful_set, etcd)
     entrypoint = await text(read_entrypoint(cluster, observed, pods)) if is_expected else None
-    may_restore = entrypoint and may_be_on(etcd)
-    marker = await text(read_files(cluster, observed, etcd, [RECOVERY_MARKER], pods)) if may_restore else ""
-    return Scripts(entrypoint, marker, (await with_hooks(cluster, observed, pods)).hooks)
+    return Scripts(entrypoint, (await with_hooks(cluster, observed, pods)).hooks)
 
 
 async def with_hooks(cluster: AdminCluster, observed: Observation, pods: Collection[str]) -> Observation:

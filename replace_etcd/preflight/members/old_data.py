@@ -3,7 +3,9 @@
 from dataclasses import replace
 
 from replace_etcd.diagnosis.advice.whose_data import remedy_to_give_up
+from replace_etcd.diagnosis.evidence.empty_dir import why_to_decide
 from replace_etcd.kubernetes.shapes.data_directory import data_ends_with_pod
+from replace_etcd.models.data_volume import EmptyDir
 from replace_etcd.models.etcd_diagnosis import Cause, EtcdDiagnosis, Trait
 from replace_etcd.models.plan import Check
 from replace_etcd.observation.value import Observation
@@ -79,9 +81,9 @@ def warn_of_chosen_source(source: str, replica: str, volume: ReplicaVolume, plac
     """Say what it costs that a person has chosen the data of `source`."""
     fate = "it is kept on its volume if the new member has room beside it, and is otherwise deleted"
     if volume.ends_with_pod:
-        fate = f"it is deleted with {volume.pod_volume}"
+        fate = f"like any other file there, it is deleted with {volume.pod_volume}"
     elif placement.volume_to_leave:
-        fate = f"it stays on PersistentVolume {placement.volume_to_leave}"
+        fate = f"unless a preStop hook deletes it, it stays on PersistentVolume {placement.volume_to_leave}"
     return Check.warn(SOURCE, f"the data of {source} is chosen, so that of {replica} is given up: {fate}")
 
 
@@ -94,22 +96,19 @@ def check_uncompared_data(
 ) -> list[Check]:
     """If the old data is lost, or no step can compare it with the survivors' data, report their last start.
 
-    Unproved data in an emptyDir is refused, because no other Pod can read that data, or keep it.
+    An emptyDir that may have files is refused.
     """
     compared = members.observed.member(replaced.replica).compared
     is_hashed = replaced.serves and replaced.replica in (members.observed.majority.hashes or {})
     is_compared = is_hashed or (compared is not None and compared.comparison.is_one_history)
     is_unread = volume.ends_with_pod or bool(placement.volume_to_leave)
-    is_lost = members.cause_of(replaced.replica) is Cause.LOST_DATA
-    if not is_lost and (is_compared or not is_unread):
-        return []
-    survivors = manifest.pods_of(replaced.survivors).values()
-    checks = [last_start(survivors, manifest.container, replaced.replica, members.observed.now)]
-    if not volume.ends_with_pod or is_lost:
-        return checks
-    why = compared.comparison.why if compared else "no other Pod can read or keep that data"
-    evidence = (
-        f"the survivors are not proved to have the data of {replaced.replica}, which would be deleted with"
-        f" {volume.pod_volume}: {why}"
-    )
-    return [*checks, Check.refuse(UNPROVED, evidence, remedy_to_give_up(replaced.survivors[0].pod))]
+    cause = members.cause_of(replaced.replica)
+    checks = []
+    if cause is Cause.LOST_DATA or (is_unread and not is_compared):
+        survivors = manifest.pods_of(replaced.survivors).values()
+        checks.append(last_start(survivors, manifest.container, replaced.replica, members.observed.now))
+    if isinstance(volume.pod_volume, EmptyDir) and (
+        why := why_to_decide(manifest.pods[replaced.replica], manifest.container, volume.pod_volume, cause)
+    ):
+        checks.append(Check.refuse(UNPROVED, why, remedy_to_give_up(replaced.survivors[0].pod)))
+    return checks

@@ -102,7 +102,7 @@ async def examine_scripts(
     seen = await observe_scripts(
         attempt.tools, etcd.manifest.objects, etcd.manifest.pods_of(etcd.replaced.survivors)
     )
-    for text in (seen.entrypoint, seen.recovery_marker, *seen.hooks.values()):
+    for text in (seen.entrypoint, *seen.hooks.values()):
         if isinstance(text, FailedRead):
             attempt.raise_if_transient(text.error)
     return check_image_scripts(

@@ -10,7 +10,7 @@ import posixpath
 from contextlib import suppress
 from dataclasses import dataclass, replace
 
-from replace_etcd.diagnosis.changes.safe_start import has_healthy_peers, remedy_to_turn_off
+from replace_etcd.diagnosis.changes.safe_start import remedy_to_turn_off
 from replace_etcd.diagnosis.evidence.hooks import REMOVES, why_hook_may_remove
 from replace_etcd.kubernetes import kubectl_commands
 from replace_etcd.kubernetes.objects import Container, NotFound
@@ -64,10 +64,7 @@ def check_image_scripts(
             if chosen and entrypoint.may_exist:
                 start = _with_files_of_scripts(chosen, manifest, volume, entrypoint)
                 checks += _check_start_from_snapshot(manifest)
-                is_guarded = procedure.model.keeps_pod_stopped and has_healthy_peers(members.observed)
-                checks += _check_disaster_recovery(
-                    manifest, resumption, seen.recovery_marker, is_guarded=is_guarded
-                )
+                checks += _check_disaster_recovery(manifest, resumption)
             elif chosen:
                 start = chosen
         for pointer, container in containers_with_hook(manifest.stateful_set):
@@ -171,24 +168,12 @@ def _check_start_from_snapshot(manifest: Manifest) -> list[Check]:
     return [Check.refuse(NAME, evidence, remedy)]
 
 
-def _check_disaster_recovery(
-    manifest: Manifest, resumption: Resumption, recovery_marker: Text, *, is_guarded: bool
-) -> list[Check]:
-    """Refuse the image's disaster recovery, with which a starting pod may delete its data.
-
-    Only warn if no marker forces it and `is_guarded`: the run checks the healthy peers again before the pod starts.
-    """
+def _check_disaster_recovery(manifest: Manifest, resumption: Resumption) -> list[Check]:
+    """Refuse the image's disaster recovery: while a member is missing, a survivor's next pod may delete its data."""
     if not may_be_on(manifest.etcd_container):
         return []
     remedy = remedy_to_turn_off(manifest.stateful_set, manifest.container).then_start_again()
-    marker = f"{known_shapes.RECOVERY_MARKER}, which makes every pod do so,"
-    try:
-        found = f"; {marker} exists" if known(recovery_marker) else ""
-    except NotRead as error:
-        found = f"; {marker} may exist ({error})"
-    if is_guarded and not found:
-        return [Check.warn(NAME, DELETES, "restart no survivor during the run")]
-    return [resumption.refuse_unless_removed(NAME, DELETES + found, remedy)]
+    return [resumption.refuse_unless_removed(NAME, DELETES, remedy)]
 
 
 def remedy_to_set_variable(manifest: Manifest, variable: str, value: str, sentence: str) -> Remedy:

@@ -4,12 +4,9 @@ A recovery's token names the directory with its kept data. The token begins with
 of the last recovery.
 """
 
-import posixpath
-from collections.abc import Collection, Mapping, Sequence
-from fnmatch import fnmatch
+from collections.abc import Mapping, Sequence
 
-from replace_etcd.kubernetes.pods.kept_data import ANY_KEPT, Listed
-from replace_etcd.kubernetes.shapes.pod_template import is_outside
+from replace_etcd.kubernetes.pods.kept_data import Listed
 from replace_etcd.models import changed
 from replace_etcd.models.data_volume import HostPath
 from replace_etcd.models.in_words import size_in_words
@@ -18,7 +15,6 @@ from replace_etcd.models.plan import Check, Judged
 from replace_etcd.models.recovery import RecoveryTarget
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.recovery.actions import etcd_name, start_clause, stop_clause
-from replace_etcd.recovery.repair.earlier_data import directories_in_use
 
 KEPT = "kept data"
 NOTHING_TO_DO = "do nothing"
@@ -59,32 +55,17 @@ def plan_undo(
 
 
 def plan_deletion(target: RecoveryTarget, listed: Sequence[Listed]) -> Judged[RecoveryTarget]:
-    """Return the target with every kept directory, even a partly deleted directory; refuse if there is none."""
+    """Return the target with every kept directory, even a partly deleted directory; refuse if there is none.
+
+    A hostPath outlives every etcd that has used it, and the name of a kept directory does not show its etcd.
+    """
     if not (kept := [entry.directory for entry in listed if not entry.is_link]):
         return Judged(target, [Check.refuse(KEPT, "no volume has data that a run has kept", NOTHING_TO_DO)])
-    checks = [Check.ok(KEPT, kept_line(kept))]
-    if any(isinstance(member.volume, HostPath) and member.data_path != "." for member in target.members):
-        evidence = (
-            "if another etcd has once used the same hostPath, the plan also lists what its runs have kept"
-        )
-        checks.append(
-            Check.warn("shared hostPath", evidence, "check the listed directories before you approve")
-        )
-    return Judged(changed(target, to_delete=kept), checks)
-
-
-def check_other_etcd(target: RecoveryTarget, pod: str, logs: Collection[str]) -> list[Check]:
-    """Refuse the deletion if the `logs` on a pod's hostPath show another etcd, whose kept data has the same names."""
-    member = target.member(pod)
-    place = posixpath.dirname(member.data_path)
-    in_use = directories_in_use(target.members, member)
-    others = [log for log in sorted(logs) if log not in in_use and not fnmatch(log, f"*{ANY_KEPT}")]
-    beside = [log for log in others if not place or not is_outside(log, place)]
-    if not beside or not any(directory.pod == pod for directory in target.to_delete):
-        return []
-    evidence = f"{member.volume} of {pod} also has {beside[0]}, so the kept data may belong to another etcd"
-    remedy = Remedy.of("delete by hand only those kept directories that belong to this etcd")
-    return [Check.refuse("shared hostPath", evidence, remedy)]
+    if on_nodes := [str(each) for each in kept if isinstance(target.member(each.pod).volume, HostPath)]:
+        evidence = f"on a hostPath, kept data may belong to another etcd: {', '.join(on_nodes)}"
+        remedy = Remedy.of("move those directories off the nodes, and delete only what belongs to this etcd")
+        return Judged(target, [Check.refuse("shared hostPath", evidence, remedy)])
+    return Judged(changed(target, to_delete=kept), [Check.ok(KEPT, kept_line(kept))])
 
 
 def of_deletion(target: RecoveryTarget) -> list[str]:

@@ -120,21 +120,17 @@ async def test_the_file_that_would_make_the_new_member_delete_its_data_is_wiped(
     assert (await checked(bitnami("existing"), scripts)).value.removal_marker == marker
 
 
-@pytest.mark.parametrize(
-    ("in_place", "marker", "is_refused"), [(True, "etcd-1:2379", True), (True, "", False), (False, "", True)]
-)
-async def test_disaster_recovery_is_accepted_only_in_place_and_without_its_marker(
-    in_place, marker, is_refused
-):
+@pytest.mark.parametrize("in_place", [True, False])
+async def test_disaster_recovery_is_refused(in_place):
     situation = bitnami("existing")
     pod_spec_of(situation.manifest)["containers"][0]["env"].append(
         {"name": "ETCD_DISASTER_RECOVERY", "value": "yes"}
     )
     _, checks = await checked(
-        situation, lambda words: CommandResult(marker if len(words) == 2 else ADDS, "", 0), in_place=in_place
+        situation, lambda words: CommandResult("" if len(words) == 2 else ADDS, "", 0), in_place=in_place
     )
     assert "deletes its data" in str(not_ok(checks))
-    assert any_refusal(checks) is is_refused
+    assert any_refusal(checks)
 
 
 @pytest.mark.parametrize(

@@ -84,18 +84,15 @@ def refusals(etcd):
     return [check for check in checks if check.verdict is Verdict.REFUSE]
 
 
-@pytest.mark.parametrize(
-    ("size", "relation", "is_refused"),
-    [(10**6, Relation.UNKNOWN, True), (10**9, Relation.UNKNOWN, True), (10**9, Relation.BEHIND, False)],
-)
-def test_an_empty_dir_is_deleted_only_with_a_proof(size, relation, is_refused):
+@pytest.mark.parametrize("relation", [Relation.UNKNOWN, Relation.BEHIND])
+def test_comparison_of_the_keys_proves_nothing_about_the_other_files_of_an_empty_dir(relation):
     etcd = planning().etcd
     observed = etcd.members.observed
-    answer = CommandOutcome(status_of("a1", 1, 1).model_copy(update={"db_size": size}))
+    answer = CommandOutcome(status_of("a1", 1, 1))
     failed = replace(observed.member(etcd.replica), answer=answer, compared=compared(etcd.replica, relation))
     members = [failed if member.name == etcd.replica else member for member in observed.members]
     etcd = replace(etcd, members=replace(etcd.members, observed=replace(observed, members=members)))
-    assert bool(refusals(etcd)) == is_refused
+    assert ["deletes every file in emptyDir data" in check.evidence for check in refusals(etcd)] == [True]
 
 
 @pytest.mark.parametrize(

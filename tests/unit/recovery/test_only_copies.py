@@ -5,13 +5,14 @@ import pytest
 from replace_etcd.etcd import keyspace
 from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.kubernetes.pods.gate import SCRATCH_VOLUME
+from replace_etcd.kubernetes.pods.kept_data import Listed
 from replace_etcd.kubernetes.pods.utility_pod import SCRATCH
 from replace_etcd.models import changed
 from replace_etcd.models.data_volume import HostPath
 from replace_etcd.models.kept_data import KeptDirectory
 from replace_etcd.models.recovery import Loss, RecoveryRequest
 from replace_etcd.recovery.equal_data import check_equal_data
-from replace_etcd.recovery.kept_data.plan import check_other_etcd
+from replace_etcd.recovery.kept_data.plan import plan_deletion
 from replace_etcd.recovery.repair.plan import checks_of
 from replace_etcd.recovery.restore.replacement_snapshot import check_snapshot_of_replacement
 from replace_etcd.settings import Settings
@@ -55,25 +56,13 @@ async def test_sample_that_agrees_is_not_equality(monkeypatch):
     assert (verdict, "sample" in evidence) == ("refuse", True)
 
 
-@pytest.mark.parametrize(
-    ("data_path", "log", "is_refused"),
-    [
-        ("data", "other/member/wal", True),
-        ("data", "member/wal", True),
-        (".", "events/member/wal", True),
-        ("etcd/main", "etcd/events/member/wal", True),
-        ("etcd/main", "elsewhere/data/member/wal", False),
-        ("data", ".replace-etcd-old-a1-history/member/wal", False),
-        ("etcd/main", "etcd/.replace-etcd-recovery-etcd-0/t/old/member/wal", False),
-    ],
-)
-def test_kept_data_is_not_deleted_beside_another_etcd(data_path, log, is_refused):
+@pytest.mark.parametrize("data_path", ["data", "."])
+def test_kept_data_on_a_host_path_is_not_deleted(data_path):
     member = changed(target().members[0], volume=HostPath(path="/srv"), data_path=data_path)
-    planned = target(members=[member], to_delete=[KeptDirectory(pod="etcd-0", path=".replace-etcd-old-a1")])
-    own = f"{data_path}/member/wal".removeprefix("./")
-    assert [check.verdict for check in check_other_etcd(planned, "etcd-0", [own, log])] == [
-        "refuse"
-    ] * is_refused
+    kept = KeptDirectory(pod="etcd-0", path=".replace-etcd-old-a1-history")
+    listed = Listed(kept, has_data=True, is_link=False, log="member/wal")
+    planned, (check, *_) = plan_deletion(target(members=[member]), [listed])
+    assert (check.verdict, kept.path in check.evidence, planned.to_delete) == ("refuse", True, [])
 
 
 @pytest.mark.parametrize(

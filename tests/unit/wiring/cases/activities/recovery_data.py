@@ -1,7 +1,7 @@
 """The cases of the steps in `activities/recovery_data.py`."""
 
 from replace_etcd.kubernetes.cluster import POD
-from replace_etcd.models.data_volume import EmptyDir, HostPath
+from replace_etcd.models.data_volume import EmptyDir
 from replace_etcd.models.errors import PreconditionFailed
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.recovery import Action, Procedure, Renaming
@@ -115,10 +115,6 @@ CASES = [
         ),
         also={
             "for an undo": [undo],
-            "a volume is a hostPath": [
-                member_is(FIRST, volume=HostPath(path="/srv")),
-                answers(search=Named("searched", logs=["a log"]), check_other_etcd=verdict("other etcd")),
-            ],
         },
     ),
     *cases(
