@@ -186,9 +186,10 @@ def _objection_to_files(target: ReplacementTarget, others: list[str]) -> Failure
     if not others:
         return None
     move = Remedy.of(f"move those files off {target.data_volume}").then_start_again()
+    give_up = f"only if you want to give them up, start again with --source {target.survivors[0].pod}"
+    remedy = move.otherwise(give_up, while_held=f"abandon this run and, {give_up}")
     return Failure(
-        cause=f"that hook could delete files that are not etcd's: {', '.join(others)}",
-        remedies=[move, remedy_to_give_up(target.survivors[0].pod)],
+        cause=f"that hook could delete files that are not etcd's: {', '.join(others)}", remedies=[remedy]
     )
 
 
