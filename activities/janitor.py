@@ -64,9 +64,7 @@ VERDICTS = {
 WAITING = (Phase.WAITING_FOR_APPROVAL, Phase.WAITING_FOR_NODE, Phase.HELD)
 LONGEST_WAIT = timedelta(days=30)
 BY_HAND = Remedy.of("follow the instructions in the ConfigMap").then("delete the ConfigMap")
-WITHOUT_PLAN = Failure(
-    cause="the record was written by an older release, and lacks the plan", remedies=[BY_HAND]
-)
+WITHOUT_PLAN = Failure(cause="the record lacks the plan", remedies=[BY_HAND])
 
 
 class JanitorActivities(Activities):

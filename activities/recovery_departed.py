@@ -78,7 +78,6 @@ from replace_etcd.recovery.members.plan import (
     needs_restore,
     with_comparison,
 )
-from replace_etcd.recovery.members.release_0_3 import undo_edits_of_release_0_3
 from replace_etcd.recovery.members.verdicts import (
     left_by_rollback,
     must_be_own_learner,
@@ -96,6 +95,7 @@ from replace_etcd.recovery.volumes.pods import ATTEMPTS, mount, with_few_attempt
 from replace_etcd.recovery.volumes.volume import WAL_BYTES, MemberVolume, kept_by
 from replace_etcd.runtime.gather import gather
 from replace_etcd.steps.step import FIRST, MONTH, step
+from replace_etcd.stored.addition_edits import undo_edits_of_addition
 
 READY_SECONDS = 300.0
 
@@ -211,9 +211,8 @@ class RecoveryDepartedActivities(RecoveryActivities):
         target = input.target
         left, staying = list[Failure](), list[Failure]()
         async with fenced(tools, input) as attempt:
-            # Only a run that release 0.3 has begun has such edits. The error means that the StatefulSet was deleted.
-            with suppress(PreconditionFailed):
-                left = await undo_edits_of_release_0_3(tools, attempt, target)
+            with suppress(PreconditionFailed):  # the StatefulSet was deleted
+                left = await undo_edits_of_addition(tools, attempt, target)
             voters = (await read_serving(tools, target, seconds=ANSWER_SECONDS)).listed
             for pod in addition_of(target).departed:
                 # A pod without a member is not created by us, because its start script may form a new cluster.

@@ -50,7 +50,7 @@ class IdempotencyKeys(AuditDatabase):
             return _recall(connection, key)
 
     def receipt(self, key: str) -> Receipt | None:
-        """The receipt of an answer; None also if the role, granted by a release up to 0.4.0, may not read it."""
+        """The receipt of an answer; None also if the role may not read it."""
         with self._read() as connection:
             try:
                 found = _recall(connection, key)

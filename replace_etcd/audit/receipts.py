@@ -1,8 +1,8 @@
 """Tells a name that the HTTP API has verified from a name that a client of Temporal has only stated.
 
 Whatever passes through Temporal can be written by any of its clients. So the API leaves a receipt in the audit database
-before it sends an answer, and a worker calls an answer verified only if it finds that receipt. The receipts lie among
-the idempotency keys, because a new table would lock out the previous release during an upgrade.
+before it sends an answer, and a worker calls an answer verified only if it finds that receipt. A receipt is a row
+of the idempotency keys' table, which the API may write and a worker may only read.
 """
 
 import hashlib

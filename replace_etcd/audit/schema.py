@@ -265,8 +265,8 @@ def _upgrade(connection: sa.Connection) -> None:
 def _create_missing_indices(connection: sa.Connection) -> None:
     """Create the indices that the database lacks.
 
-    The indices are not a migration, because a new schema version would lock out the previous release during an upgrade.
-    In PostgreSQL only the owner of the tables may create them; until then, lists are merely slower.
+    The indices are not a migration, because nothing depends on them. In PostgreSQL only the owner of the tables may
+    create them; until then, events are still stored, and lists are merely slower.
     """
     known = {index["name"] for index in sa.inspect(connection).get_indexes("audit_events")}
     missing = [index for index in INDICES if index.name not in known]

@@ -1,6 +1,6 @@
 """Lists the sessions of the browsers that are signed in, so that a sign-out counts in every API process.
 
-The sessions lie among the idempotency keys, because a new table would lock out the previous release during an upgrade.
+A session is a row of the idempotency keys' table, which only the API may write.
 """
 
 from datetime import datetime

@@ -69,7 +69,7 @@ def with_summary(details: ReplacementDetails) -> SummarisedDetails:
 
 
 def summary_of(details: ReplacementDetails) -> Summary:
-    """Return the answers for a run of any kind and release. What the audit lacks is called not recorded."""
+    """Return the answers for a run of any kind. What the audit lacks is called not recorded."""
     is_fleet = kinds.of_audited(details.request, details.replacement.action).has_children
     # A fleet changes no etcd itself, so for a fleet a missing answer is no gap in the audit.
     placeholder = [SEE_THE_CHILD_RUNS if is_fleet else NOT_RECORDED]
@@ -154,7 +154,7 @@ def _of_volume(data: Candidate) -> str:
 
 
 def _of_checks(plan: Plan) -> list[str]:
-    """Return evidence from the checks, for a plan without a diagnosis: of release 0.1.0, or refused early."""
+    """Return evidence from the checks, for a plan without a diagnosis, such as one that was refused early."""
     about_member = [check for check in plan.checks if check.name in CHECKS_OF_THE_FAILURE]
     return [f"{check.name}: {check.evidence}" for check in about_member or plan.refusals]
 

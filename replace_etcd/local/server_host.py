@@ -60,7 +60,8 @@ def enter_private_network() -> None:
 def drop_database_of_another_program(program: str, version: str) -> None:
     """Start a new database after an upgrade of `temporal`, which migrates no schema, unless a run is unfinished.
 
-    The stamp includes the version, because a version manager's shim stays the same file. Release 0.3.0 wrote none.
+    The stamp includes the version, because a version manager's shim stays the same file. A stamp without a
+    version is compared without it.
     """
     found, made_by = os.stat(program), Path(MADE_BY)
     stamp = f"{os.path.realpath(program)} {found.st_size} {int(found.st_mtime)}"

@@ -76,7 +76,7 @@ class Record(Successor):
     """Temporal's number of that attempt within its step."""
     until: datetime
     """The end of the lease: until then, that attempt may send changes. All times are by the API server's clock.
-    Releases up to 0.8.0 used the writer's clock, so a successor relies on the duration `lease`, not on this time."""
+    A successor has another clock, so it relies on the duration `lease`, not on this time."""
     started_at: datetime
     updated_at: datetime
     replica: str
@@ -91,7 +91,7 @@ class Record(Successor):
     learners: dict[str, str] | None = Field(default=None, exclude_if=lambda learners: learners is None)
     """By pod, the ID of the learner that a recovery has added; empty from before `member add` until the ID is known.
 
-    None if that is not known: the record was created again, or an earlier release has written it."""
+    None if that is not known, as when the record was created again."""
     stop_effects: IfSet[dict[str, StopEffect]] = {}
     """By replica. Written before the stop, so that every rollback knows whether the pod may start again."""
     evicted: IfSet[list[EvictedPod]] = []
@@ -122,7 +122,7 @@ class Record(Successor):
 
     @property
     def any_target(self) -> Target | None:
-        """The target of the replacement or of the recovery; None in a record of the first release."""
+        """The target of the replacement or of the recovery; None if the record lacks both."""
         return self.target or self.recovery
 
     @property

@@ -56,7 +56,7 @@ def is_kept(name: str) -> bool:
 
 
 class Addition(Message):
-    """The cluster that is left, the pods that join it, and the parts of the StatefulSet that release 0.3.0 edited.
+    """The cluster that is left, the pods that join it, and the StatefulSet as the plan has found it.
 
     If members have left and the others have a quorum, a recovery adds members, and restores nothing.
     """
@@ -191,22 +191,6 @@ def procedure_of_repair(repair: Repair) -> Procedure:
     return Procedure.FREE_SPACE if repair.space else Procedure.CHANGE_TEMPLATE
 
 
-def _procedure_of_earlier_release(fields: dict[str, Any]) -> Procedure:
-    """Releases up to 0.6.0 store no procedure. In their targets, the first of these fields that is set decides."""
-    repair, renaming = fields["repair"], fields["renaming"]
-    if repair and not repair.is_part_of_restore:
-        return procedure_of_repair(repair)
-    signs = {
-        Procedure.UPDATE_PEER_URLS: renaming and renaming.quorum_of,
-        Procedure.START_PODS: fields["held_back"],
-        Procedure.ADD_MEMBERS: fields["addition"],
-        Procedure.SET_PASSWORD: fields["password_change"],
-        Procedure.UNDO: fields["action"] == Action.UNDO,
-        Procedure.DELETE_OLD_DATA: fields["action"] == Action.DELETE_OLD_DATA,
-    }
-    return next((procedure for procedure, sign in signs.items() if sign), Procedure.RESTORE)
-
-
 class RecoveryRequest(Input):
     """The input of `RecoverEtcd`. Without `source` or `from_snapshot`, the newest data of any member is restored."""
 
@@ -276,14 +260,6 @@ class LostNode(Message):
     def of_volume(cls, volume: str) -> Self:
         """Return the node of a PersistentVolume that names no node."""
         return cls(name=UNNAMED_NODE + volume, volume=volume)
-
-    @model_validator(mode="before")
-    @classmethod
-    def _with_stored_volume(cls, fields: Any) -> Any:
-        """Fill in `volume`, which releases up to 0.4.0 have stored only as part of the name."""
-        if not isinstance(fields, dict) or not (name := str(fields.get("name"))).startswith(UNNAMED_NODE):
-            return fields
-        return fields | {"typed_volume": name.removeprefix(UNNAMED_NODE)}
 
 
 class RecoveryMember(Message):
@@ -433,7 +409,7 @@ class Candidate(Message):
     """The index of the last entry that was applied."""
     cluster_id: str = ""
     own_entries: int = 0
-    """Up to release 0.4.0, how many entries the opened copy had added itself, each of which could expire a lease."""
+    """How many entries the opened copy had added itself. No run sets this field; an audited plan may have it."""
     problem: str = ""
     """Why the data could not be read, or only in part."""
     has_other_history: bool = False
@@ -536,12 +512,8 @@ class RecoveryTarget(UtilityPodPart, CredentialsPart):
     template: IfSet[PlannedTemplate | None] = None
     to_delete: IfSet[list[KeptDirectory]] = []
     """The kept data that the plan of `delete_old_data` lists."""
-    procedure: Annotated[Procedure, WithJsonSchema({"type": "string"})] = Field(
-        default_factory=_procedure_of_earlier_release
-    )
-    """The smallest procedure that cures etcd. This field has to come last: its default reads the fields above.
-
-    The schema has a string, because a later release may add a procedure."""
+    procedure: Annotated[Procedure, WithJsonSchema({"type": "string"})]
+    """The smallest procedure that cures etcd. The schema has a string, so that a procedure can be added."""
 
     @property
     def pods_to_block(self) -> list[str]:

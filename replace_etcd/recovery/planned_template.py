@@ -62,7 +62,7 @@ def with_planned_template(target: RecoveryTarget, observed: Observation) -> Judg
 
 
 def is_as_planned(stateful_set: StatefulSet, target: Target) -> bool:
-    """Whether nobody but the run has edited the template. A plan from 0.6.0 or earlier has no digest to compare."""
+    """Whether nobody but the run has edited the template. A target without a template has no digest to compare."""
     if target.template is None:
         return True
     return target.template.digest == _digest(stateful_set.template, target)

@@ -2,15 +2,24 @@
 
 from collections.abc import Callable
 from functools import cache, partial
-from typing import Annotated, Any, TypeVar, cast, get_args, get_origin
+from types import UnionType
+from typing import Annotated, Any, TypeVar, Union, cast, get_args, get_origin
 
 from pydantic import BaseModel, BeforeValidator
+
+from replace_etcd.models.record import Record
+from replace_etcd.models.recovery import LostNode, RecoveryTarget
+from replace_etcd.stored import recoveries
 
 M = TypeVar("M", bound=BaseModel)
 Upgrade = Callable[[dict[str, Any]], dict[str, Any]]
 """Takes a model's JSON of any release, and returns the present shape. It does not change its argument."""
 
-UPGRADES: list[tuple[type[BaseModel], Upgrade]] = []
+UPGRADES: list[tuple[type[BaseModel], Upgrade]] = [
+    (Record, recoveries.with_certain_revision),
+    (RecoveryTarget, recoveries.with_procedure),
+    (LostNode, recoveries.with_volume),
+]
 """Each upgrade also applies to the subclasses of its model, and runs before the upgrades of the model's fields."""
 
 
@@ -27,14 +36,14 @@ def type_of(model: type[M]) -> type[M]:
 
 def upgraded(annotation: Any, value: Any) -> Any:
     """Return JSON of this type in its present shape. Malformed JSON stays as it is, for the model to reject."""
-    origin, arguments = get_origin(annotation), get_args(annotation)
-    if origin is list:
-        return [upgraded(arguments[0], each) for each in value] if isinstance(value, list) else value
     if not isinstance(value, dict | list):
         return value
+    origin, arguments = get_origin(annotation), get_args(annotation)
+    if origin is list and isinstance(value, list):
+        return [upgraded(arguments[0], each) for each in value]
     if origin is dict and isinstance(value, dict):
         return {key: upgraded(arguments[1], each) for key, each in value.items()}
-    if origin is not None:  # a union, or an annotated type
+    if origin in (Union, UnionType, Annotated):
         for choice in arguments[:1] if origin is Annotated else arguments:
             value = upgraded(choice, value)
         return value

@@ -35,11 +35,6 @@ def test_words_of_a_step(fields, words):
     assert Step(started_at=NOW, finished_at=NOW, attempts=1, **fields).words == words
 
 
-def test_stored_node_without_a_name_equals_the_node_that_is_observed_now():
-    assert LostNode.model_validate_json('{"name": "the node of pv-1"}') == LostNode.of_volume("pv-1")
-    assert LostNode.of_volume("pv-1").volume == "pv-1"
-
-
 def test_node_with_a_name_is_stored_as_in_earlier_releases():
     assert LostNode(name="node-1").model_dump() == {"name": "node-1", "lease": ""}
 

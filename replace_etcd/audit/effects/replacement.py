@@ -13,7 +13,6 @@ from replace_etcd.audit.effects.effect import (
 from replace_etcd.audit.views import NOT_RECORDED, StepView
 from replace_etcd.kubernetes.objects import DisruptionBudget
 from replace_etcd.models.in_words import in_words
-from replace_etcd.models.kept_data import OTHER_FILES
 from replace_etcd.models.plan import Plan
 from replace_etcd.models.target import ReplacementTarget
 
@@ -151,7 +150,7 @@ def _on_volume(step: StepView, target: ReplacementTarget, earlier: Sequence[Step
             yield Effect(f"claim {target.claim}", f"bound to {target.volume_to_leave}", kept)
         case "clean_data_directory" if target.has_moved or _has_run(earlier, "release_volume_claim"):
             pass  # the new volume has nothing to lose
-        case "clean_data_directory" if target.keeps_old_data or _has_set_aside(step):
+        case "clean_data_directory" if target.keeps_old_data or step.evidence.get("kept"):
             yield Effect(data, OLD_FILES, SET_ASIDE)
         case "clean_data_directory":
             yield Effect(data, OLD_FILES, "deleted", lost)
@@ -161,14 +160,8 @@ def _on_volume(step: StepView, target: ReplacementTarget, earlier: Sequence[Step
             yield Effect(data, SET_ASIDE, "deleted", lost)
 
 
-def _has_set_aside(wipe: StepView) -> bool:
-    """Whether the wipe has kept the old data. Releases up to 0.5.0 report that in `left`."""
-    left = [each for each in wipe.evidence.get("left", []) if OTHER_FILES not in each]
-    return bool(wipe.evidence.get("kept") or left)
-
-
 def _has_deleted(step: StepView, earlier: Sequence[StepView]) -> bool:
-    """Whether the step has deleted the kept data. Before release 0.6.0, it reported only what it had left."""
+    """Whether the step has deleted the kept data. If no step of the run names that data, a leftover decides."""
     deleted = {each["path"] for each in step.evidence.get("no_longer_kept", [])}
     if kept := _latest_evidence(earlier, "kept"):
         return any(each["path"] in deleted for each in kept)

@@ -1,7 +1,7 @@
 """Halts and resumes a StatefulSet's rollouts, and notes the original strategy and suspensions in annotations. No I/O.
 
 Each note is written in the same patch as its edit. So whoever diagnoses the etcd later, on any machine, can restore the
-original. The commands that release 0.5.0 printed have left the same annotation for the strategy.
+original.
 """
 
 import json

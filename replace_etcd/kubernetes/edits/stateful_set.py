@@ -34,7 +34,7 @@ from replace_etcd.steps.toolbox import Toolbox
 def stateful_set_name(target: ReplacementTarget) -> str:
     """Return the name of the target's StatefulSet, derived from the pod name NAME-ORDINAL.
 
-    The name in the settings may have changed since the plan, and records of earlier releases have only the pod name.
+    The name in the settings may have changed since the plan.
     """
     return target.stateful_set
 

@@ -251,8 +251,7 @@ def _was_added(member: Member, record: Record) -> bool:
 
 def _follows_a_removal(record: Record) -> bool:
     """Whether the record's replacement has already removed a member, so that the next removal is a second one."""
-    # A worker of an earlier release does not write `follows_earlier_removal`.
-    if record.new_member_id == record.member_id:
+    if record.new_member_id == record.member_id:  # the member to replace is the one that was added
         return True
     known = record.target is not None and record.target.follows_earlier_removal
     return record.furthest in AFTER_THE_REMOVAL or (record.furthest is Phase.REMOVING and known)

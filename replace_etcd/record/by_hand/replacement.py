@@ -30,7 +30,7 @@ FINISH = (
 def replacement_instructions(record: Record, settings: Settings) -> str:
     """Return the instructions for the record's phase, as a shell script with comments."""
     target = record.target
-    if target is None:  # no run can continue such a record of the first release, so its text stays
+    if target is None:  # no run can continue such a record, so its text stays
         return record.by_hand
     furthest = further(record.furthest, record.phase)
     if target.is_removed or target.follows_earlier_removal:  # by an earlier run, or by a person

@@ -1,7 +1,6 @@
 """The restore's own part of the target, and its conversion from and to the stored form.
 
-`RecoveryTarget` stores these values as flat fields of the same names, so that the payloads of earlier releases stay
-readable.
+`RecoveryTarget` stores these values as flat fields of the same names, which `--json` and the API show.
 """
 
 from dataclasses import dataclass, field

@@ -140,14 +140,6 @@ def choose(candidates: Sequence[Candidate], wanted: str | None = None) -> Candid
     )
 
 
-def certain_revision(candidate: Candidate) -> int:
-    """Return a revision that the member had certainly reached before its copy was opened.
-
-    In a plan of release 0.4.0 or earlier, `revision` includes the `own_entries` that the opened copy had added.
-    """
-    return candidate.revision - candidate.own_entries
-
-
 def is_newer(candidate: Candidate, source: Candidate, before: Candidate) -> bool:
     """Whether the member has got writes that the source lacks, since the plan examined that member as `before`."""
     is_of_source = source.history != 0 and before.history == source.history

@@ -250,9 +250,7 @@ def must_be_the_new_cluster(target: RecoveryTarget, statuses: Mapping[str, Membe
             raise NoProgress(
                 f"{member.pod} is member {status.member_id} of cluster {status.cluster_id}, not the restored member"
             )
-        if restore.source and status.revision < max(
-            ranking.certain_revision(restore.source), restore.revision_bump
-        ):
+        if restore.source and status.revision < max(restore.source.revision, restore.revision_bump):
             raise NoProgress(
                 f"{member.pod} is at revision {status.revision}, below that of the restored data"
             )

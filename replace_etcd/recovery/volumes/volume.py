@@ -618,7 +618,7 @@ class MemberVolume:
         return directories
 
     async def delete_kept_data(self) -> list[Failure]:
-        """Delete the kept data that the plan lists (none up to 0.5.0), and this member's work directories.
+        """Delete the kept data that the plan lists, and this member's work directories.
 
         Return the statement of where the files are that are not etcd's, if there are any.
         """

@@ -15,8 +15,8 @@ from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Verdict
 from replace_etcd.models.recovery import Addition, RecoveryTarget
 from replace_etcd.models.result import Outcome, ReplacementResult
-from replace_etcd.recovery.members.release_0_3 import undo_edits_of_release_0_3
 from replace_etcd.settings import Settings
+from replace_etcd.stored.addition_edits import undo_edits_of_addition
 from tests.support.activity_harness import activities_in_lab
 from tests.support.doubles.records import record
 from tests.support.kubernetes.admission import admit_again, deny
@@ -535,7 +535,7 @@ async def test_another_replacement_is_stopped_or_finished(tmp_path):
 
 
 @pytest.mark.tier("ci")
-@carries_out("recovery.members.release_0_3.undo_edits_of_release_0_3")
+@carries_out("stored.addition_edits.undo_edits_of_addition")
 async def test_the_edits_of_an_addition_of_release_0_3_are_undone(tmp_path):
     """Somebody has changed the template meanwhile, so the update strategy is left to a person."""
     async with activities_in_lab(LabOptions(kubernetes="simulated")) as harness:
@@ -560,7 +560,7 @@ async def test_the_edits_of_an_addition_of_release_0_3_are_undone(tmp_path):
             addition=addition,
         )
         permit = mock.Mock(check_before_change=mock.AsyncMock())
-        (left,) = await undo_edits_of_release_0_3(harness.tools, permit, target)
+        (left,) = await undo_edits_of_addition(harness.tools, permit, target)
         spec = (await harness.kube.get(*place, NAMESPACE))["spec"]
         assert (spec["updateStrategy"], spec["template"]["spec"]["containers"][0]["command"]) == (
             ON_DELETE,

@@ -12,7 +12,7 @@ from replace_etcd.kubernetes.cluster import CommandResult
 from replace_etcd.kubernetes.pods.utility_pod import DATA, SCRATCH
 from replace_etcd.models.data_volume import ClaimedVolume
 from replace_etcd.models.errors import NotStarted
-from replace_etcd.models.recovery import RecoveryMember, RecoveryTarget
+from replace_etcd.models.recovery import Procedure, RecoveryMember, RecoveryTarget
 from replace_etcd.recovery.volumes.volume import MemberVolume
 from replace_etcd.settings import Settings
 
@@ -94,6 +94,8 @@ def member_volumes(release, directory, size):
         for number in range(size)
     ]
     names = {"user_cluster": "tenant", "stateful_set": "etcd", "stateful_set_uid": "uid", "container": "etcd"}
-    target = RecoveryTarget(**names, certificates_secret="", members=members, token="restored")
+    target = RecoveryTarget(
+        **names, certificates_secret="", members=members, token="restored", procedure=Procedure.RESTORE
+    )
     tools = SimpleNamespace(cluster=Directories(release, directory), settings=Settings())
     return tools, target, [MemberVolume(tools, target, member) for member in members]

@@ -23,7 +23,8 @@ from replace_etcd.record.unfinished_recovery import unfinished_recovery
 from replace_etcd.recovery.planned_template import is_as_planned
 from replace_etcd.recovery.volumes.volume import MemberVolume
 from replace_etcd.settings import Settings
-from replace_etcd.stored import record_from
+from replace_etcd.stored import read, record_from
+from replace_etcd.stored.recoveries import with_certain_revision
 from tests.support.gitops.argo_cd import OWN, PARENT, POLICY
 from tests.support.releases.kept import histories_of, releases_with, result_of, stored_by
 from tests.support.releases.names import changes
@@ -55,7 +56,8 @@ def test_each_record_keeps_its_values(stored):
     assert PHASES - stored["moments"].keys() == set()
     for name, moment in (each for scenario in stored["moments"].maps for each in scenario.items()):
         now = record_from(moment["record"]).model_dump_json()
-        assert [*changes(json.loads(moment["record"][RECORD]), json.loads(now), name, values=True)] == []
+        released = with_certain_revision(json.loads(moment["record"][RECORD]))
+        assert [*changes(released, json.loads(now), name, values=True)] == []
 
 
 @pytest.mark.parametrize("release", releases_with("recoveries/suspension"))
@@ -208,7 +210,7 @@ def test_the_audit_has_the_same_answers(files, tmp_path):
 def test_each_recorded_target_gets_its_recorded_plan():
     """Except for a deletion, whose plan lists each directory; the recorded targets have no such list."""
     results = filter(None, map(result_of, histories_of("0.5.0").values()))
-    plans = [Plan.model_validate(each["plan"]) for each in results if each.get("plan")]
+    plans = [read(Plan, each["plan"]) for each in results if each.get("plan")]
     plans = [each for each in plans if each.recovery and each.actions]
     plans = [each for each in plans if each.recovery.action != "delete_old_data"]
     assert len({each.recovery.procedure for each in plans}) >= 3

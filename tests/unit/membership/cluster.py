@@ -12,6 +12,7 @@ from replace_etcd.models.errors import Conflict, Forbidden
 from replace_etcd.models.recovery import RecoveryMember, RecoveryTarget
 from replace_etcd.observation.own_pod import RESOURCE_QUOTA
 from tests.support.etcd.scripted_etcd import ScriptedEtcd
+from tests.unit.recovery.targets import fitting
 
 PODS = ["etcd-0", "etcd-1", "etcd-2"]
 READY = {"conditions": [{"type": "Ready", "status": "True"}]}
@@ -38,7 +39,7 @@ def target_with(**fields):
         certificates_secret="",
         token="t",
         members=members,
-        **fields,
+        **fitting(fields),
     )
 
 

@@ -11,7 +11,7 @@ from replace_etcd.kubernetes.shapes.known_shapes import FINAL_START, RECOVERY_MA
 from replace_etcd.membership import stop_rules
 from replace_etcd.membership.stop_rules import ScriptEffects, Stop, StopFacts, why_harmful, why_to_wait
 from replace_etcd.models.data_volume import ClaimedVolume
-from replace_etcd.models.recovery import PasswordChange, RecoveryMember, RecoveryTarget
+from replace_etcd.models.recovery import PasswordChange, Procedure, RecoveryMember, RecoveryTarget
 from replace_etcd.models.repair import Repair
 from replace_etcd.models.target import Survivor
 from replace_etcd.recovery.volumes.root_password import Login
@@ -57,6 +57,7 @@ def facts_of(etcd, stop=Stop.NEW_POD, *, option="no", **of_target):
         container="etcd",
         certificates_secret="",
         token="t",
+        procedure=Procedure.CHANGE_TEMPLATE,
         members=[
             RecoveryMember(pod=name, name=name, peer_url="", volume=ClaimedVolume(name=name), data_path="")
             for name in members

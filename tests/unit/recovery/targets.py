@@ -1,7 +1,15 @@
 """Targets and candidates for the tests of this folder."""
 
+from pydantic_core import to_jsonable_python
+
 from replace_etcd.models.data_volume import ClaimedVolume
 from replace_etcd.models.recovery import Candidate, Reading, RecoveryMember, RecoveryTarget
+from replace_etcd.stored.recoveries import with_procedure
+
+
+def fitting(fields):
+    """Return a target's fields with the procedure that fits them, unless they name a procedure."""
+    return {"procedure": with_procedure(to_jsonable_python(fields))["procedure"]} | fields
 
 
 def target(**fields):
@@ -16,7 +24,9 @@ def target(**fields):
         for n in range(3)
     ]
     names = {"user_cluster": "tenant", "stateful_set": "etcd", "stateful_set_uid": "uid", "container": "etcd"}
-    return RecoveryTarget(**{**names, "certificates_secret": "", "members": members, "token": "t", **fields})
+    return RecoveryTarget(
+        **{**names, "certificates_secret": "", "members": members, "token": "t", **fitting(fields)}
+    )
 
 
 def copy(ordinal, revision, index=None, **fields):

@@ -13,7 +13,7 @@ from replace_etcd.models.data_volume import ClaimedVolume
 from replace_etcd.models.errors import PreconditionFailed
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Member
-from replace_etcd.models.recovery import Addition, RecoveryMember, RecoveryTarget
+from replace_etcd.models.recovery import Addition, Procedure, RecoveryMember, RecoveryTarget
 from replace_etcd.models.recovery_steps import RecoveryInput
 from replace_etcd.models.steps import Fence
 from replace_etcd.record.config_map import new_record
@@ -28,6 +28,7 @@ TARGET = RecoveryTarget(
     stateful_set_uid="uid",
     container="etcd",
     token="token",
+    procedure=Procedure.ADD_MEMBERS,
     certificates_secret="",
     members=[
         RecoveryMember(pod=POD, name=POD, peer_url=URL, volume=ClaimedVolume(name="data"), data_path="")

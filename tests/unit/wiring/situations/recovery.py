@@ -57,6 +57,7 @@ TARGET = RecoveryTarget(
     container=ETCD,
     certificates_secret="",
     token="token",
+    procedure=Procedure.RESTORE,
     members=[
         RecoveryMember(
             pod=pod,

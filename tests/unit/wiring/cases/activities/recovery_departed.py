@@ -218,13 +218,11 @@ CASES = [
         "release_departed_pods",
         adding,
         widened,
-        answers(undo_edits_of_release_0_3=[], read_serving=Named("", listed=[*SURVIVORS, NEW])),
+        answers(undo_edits_of_addition=[], read_serving=Named("", listed=[*SURVIVORS, NEW])),
         also={
             "it has no member": [answers(read_serving=Named("", listed=SURVIVORS))],
             "etcd cannot spare it": [answers({"hand_over": NotYet("one is down"), "Learner.runs": True})],
-            "the StatefulSet is deleted": [
-                answers(undo_edits_of_release_0_3=PreconditionFailed("it is gone"))
-            ],
+            "the StatefulSet is deleted": [answers(undo_edits_of_addition=PreconditionFailed("it is gone"))],
         },
     ),
 ]

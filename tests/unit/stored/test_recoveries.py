@@ -1,14 +1,14 @@
-"""A target stores its procedure. The target of a release up to 0.6.0 gets the procedure that its release derives."""
-
-import json
+"""The earlier shapes of a recovery's target get the present shape."""
 
 import pytest
 from pydantic import ValidationError
 
+from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Plan
-from replace_etcd.models.recovery import Procedure, RecoveryTarget
-from replace_etcd.models.shown import to_show
-from tests.unit.recovery.targets import target
+from replace_etcd.models.recovery import LostNode, Procedure, RecoveryTarget
+from replace_etcd.stored import read, record_from
+from tests.support.scripted.scripted_recovery import recovery_record
+from tests.unit.recovery.targets import copy, target
 
 ADDITION = {
     "addition": {"cluster_id": "c", "voters": [], "departed": [], "update_strategy": {}, "revision": "r"}
@@ -42,30 +42,38 @@ def stored(fields):
         ({"repair": {"sentence": "", "space": {"quota": 1}}}, "free_space"),
     ],
 )
-def test_target_of_an_earlier_release_is_stored_again_with_its_procedure(fields, procedure):
-    read = RecoveryTarget.model_validate_json(json.dumps(stored(fields)))
-    assert read.procedure is Procedure(procedure)
-    assert json.loads(read.model_dump_json())["procedure"] == procedure
+def test_target_of_an_earlier_release_gets_its_procedure(fields, procedure):
+    assert read(RecoveryTarget, stored(fields)).procedure is Procedure(procedure)
 
 
 @pytest.mark.parametrize("procedure", Procedure)
 def test_no_other_field_overrides_a_stored_procedure(procedure):
     fields = stored(REPAIR | ADDITION | {"procedure": procedure.value})
-    assert RecoveryTarget.model_validate(fields).procedure is procedure
+    assert read(RecoveryTarget, fields).procedure is procedure
 
 
-def test_procedure_of_a_newer_release_can_be_shown_but_not_used():
-    fields = stored({"procedure": "compact"})
-    assert to_show(RecoveryTarget, fields).procedure == "compact"
+def test_only_the_door_accepts_a_target_without_a_procedure():
     with pytest.raises(ValidationError, match="procedure"):
-        RecoveryTarget.model_validate(fields)
+        RecoveryTarget.model_validate(stored({}))
 
 
 @pytest.mark.parametrize("name", ["action", "repair", "members"])
 def test_malformed_target_of_an_earlier_release_is_rejected(name):
     with pytest.raises(ValidationError, match=name):
-        RecoveryTarget.model_validate(stored({name: "malformed"}))
+        read(RecoveryTarget, stored({name: "malformed"}))
 
 
 def test_schema_leaves_the_name_procedure_to_the_replacement():
     assert [name for name in Plan.model_json_schema()["$defs"] if name.endswith("Procedure")] == []
+
+
+def test_stored_node_without_a_name_equals_the_node_that_is_observed_now():
+    assert read(LostNode, {"name": "the node of pv-1"}) == LostNode.of_volume("pv-1")
+    assert read(LostNode, {"name": "node-1"}).volume == ""
+
+
+def test_record_has_the_certain_revision_and_the_audit_the_approved_one():
+    planned = target(source=copy(0, 50, own_entries=2))
+    record = record_from(recovery_record(Phase.SWITCHING, recovery=planned).to_data())
+    assert record.recovery.source.revision == record_from(record.to_data()).recovery.source.revision == 48
+    assert read(RecoveryTarget, planned.model_dump(mode="json")).source.revision == 50

@@ -23,9 +23,7 @@ from replace_etcd.steps.toolbox import Toolbox
 OBSERVED_SECONDS = 60.0
 
 
-async def undo_edits_of_release_0_3(
-    tools: Toolbox, attempt: Attempt, target: RecoveryTarget
-) -> list[Failure]:
+async def undo_edits_of_addition(tools: Toolbox, attempt: Attempt, target: RecoveryTarget) -> list[Failure]:
     """Restore etcd's command and the update strategy, which a run of release 0.3 edited to add members.
 
     If the original strategy would restart pods, OnDelete stays, and the returned failure says how to go on.
