@@ -22,7 +22,7 @@ from replace_etcd.models.errors import ClusterError, Forbidden, Unreachable
 from replace_etcd.observation.reading import if_permitted
 from replace_etcd.observation.value import Logs, MemberEvidence, NodeEvidence, Observation, Unread
 from replace_etcd.runtime.gather import gather
-from replace_etcd.runtime.shell_traces import without_traces
+from replace_etcd.runtime.shell_traces import Origin, without_traces
 
 BACK_OFF = "CrashLoopBackOff"
 TAIL_LINES = 3000
@@ -269,7 +269,7 @@ async def _logs(cluster: AdminCluster, namespace: str, member: MemberEvidence) -
     answer = await answer_of(run)
     if answer.value is None or answer.value.exit_code:
         return replace(logs, hidden_unread=answer.value.stderr if answer.value else answer.words)
-    return replace(logs, hidden=without_traces(answer.value.stdout))
+    return replace(logs, hidden=without_traces(answer.value.stdout, Origin()))
 
 
 def _written_elsewhere(member: MemberEvidence) -> str:

@@ -13,7 +13,7 @@ from replace_etcd.diagnosis.evidence.readiness import line_to_quote
 from replace_etcd.kubernetes.objects import Object, View
 from replace_etcd.kubernetes.shapes.container_options import etcd_options
 from replace_etcd.observation.value import MemberEvidence, Observation
-from replace_etcd.runtime.passwords import passwords_in, without_passwords
+from replace_etcd.runtime.passwords import SECRET_NAME, passwords_in, without_passwords
 
 LOG_LINES = 40
 SHORTEST_SECRET = 4
@@ -26,7 +26,6 @@ OPTIONS = (
 _LEVEL = re.compile(r"(?:debug|info|warn|error|fatal|panic): ")
 _CLUSTER_TOKEN = re.compile(r"(?i)cluster.token=")
 """This token is not collected as a secret: it is the name of the cluster, and often that of the StatefulSet."""
-_SECRET_NAME = re.compile(r"(?i)pass|pwd|secret|(?<!cluster.)token|credential|key(?!.file)")
 
 
 def evidence_for_ticket(diagnosed: Object, observed: Observation | None) -> Object:
@@ -112,7 +111,7 @@ def _secrets(observed: Observation) -> list[str]:
         named += owner.annotations.items()
     lines = [f"{name}={value}" for name, value in named if not value.startswith("{")]
     lines += [" ".join(container.command_line) for container in containers]
-    found = {value for name, value in named if _SECRET_NAME.search(name)}
+    found = {value for name, value in named if SECRET_NAME.search(name)}
     found |= {each for line in lines for each in passwords_in(_CLUSTER_TOKEN.sub("", line))}
     literal = [each for each in found if len(each) >= SHORTEST_SECRET and not each.startswith(("/", "$"))]
     return sorted(literal, key=len, reverse=True)

@@ -3,7 +3,7 @@
 import json
 import math
 import os
-from collections.abc import AsyncGenerator, AsyncIterator, Callable
+from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import aclosing, suppress
 from dataclasses import replace
 from datetime import datetime
@@ -28,6 +28,7 @@ from replace_etcd.kubernetes.client.responses import (
 )
 from replace_etcd.kubernetes.client.websocket import ConnectionBroken, WebSockets
 from replace_etcd.kubernetes.cluster import (
+    CONFIG_MAP,
     CUT_OFF,
     EVENT,
     FIELD_MANAGER,
@@ -50,7 +51,7 @@ from replace_etcd.models.errors import (
     Unauthenticated,
     Unreachable,
 )
-from replace_etcd.runtime.shell_traces import without_traces
+from replace_etcd.runtime.shell_traces import Origin, has_other_lines_than_etcd, without_traces
 from replace_etcd.runtime.time_limit import OutOfTime, time_limit
 from replace_etcd.runtime.token_bucket import TokenBucket
 
@@ -138,22 +139,24 @@ class KubernetesCluster:
             query["continue"] = following
 
     async def _clean_events(self, events: list[Object]) -> None:
+        origins: dict[tuple[str, str], Origin] = {}
         for event in (each for each in events if each.get("message")):
-            clean, subject = partial(container_output.clean_report, event["message"]), event["involvedObject"]
-            event["message"] = await self._cleaned(
-                clean, subject.get("namespace"), subject.get("name", ""), container_output.traces_a_handler
-            )
+            pod = event["involvedObject"].get("namespace", ""), event["involvedObject"].get("name", "")
+            if container_output.has_output(event["message"]) and pod not in origins:
+                origins[pod] = await self._origin(*pod, None)
+            event["message"] = container_output.clean_report(event["message"], origins.get(pod, Origin()))
 
-    async def _cleaned(
-        self, clean: Callable[..., str], namespace: str | None, pod: str, traces: Callable[[Object], bool]
-    ) -> str:
-        """Return a pod's output without traces. The manifest is read only if it decides about a line."""
-        if_traced, otherwise = clean(is_traced=True), clean(is_traced=False)
-        if if_traced != otherwise:
-            with suppress(ClusterError, Unreachable):  # what a manifest that cannot be read says is unknown
-                if (found := await self.get(POD, pod, namespace)) and not traces(found.json):
-                    return otherwise
-        return if_traced
+    async def _origin(self, namespace: str, name: str, container: str | None) -> Origin:
+        """Read what is known about the writer of some output. The less can be read, the more words are hidden."""
+        pod, files = None, []
+        with suppress(ClusterError, Unreachable):
+            pod = await self.get(POD, name, namespace)
+            config_maps = container_output.mounted_config_maps(pod, container) if pod else set()
+            # Check the permission first, so that no forbidden request appears in the API server's audit log.
+            if config_maps and await self.permitted("get", "", CONFIG_MAP.plural, namespace):
+                found = [await self.get(CONFIG_MAP, each, namespace) for each in sorted(config_maps)]
+                files = [text for each in found if each for text in each.data.values()]
+        return container_output.origin_of(pod, container, files) if pod else Origin()
 
     async def create(
         self,
@@ -373,9 +376,9 @@ class KubernetesCluster:
         query |= {"previous": "true"} if previous else {}
         query |= {"sinceSeconds": str(since_seconds)} if since_seconds else {}
         log = await self._server.request_bytes("GET", POD.path(namespace, pod, "log"), query, silence=silence)
-        clean = partial(without_traces, log.decode(errors="replace"))
-        traces = partial(container_output.traces_its_script, container=container)
-        text = await self._cleaned(clean, namespace, pod, traces)
+        text = log.decode(errors="replace")
+        if has_other_lines_than_etcd(text):
+            text = without_traces(text, await self._origin(namespace, pod, container))
         return "\n".join(text.split("\n")[-lines - text.endswith("\n") :]) if lines else text
 
     async def permitted(

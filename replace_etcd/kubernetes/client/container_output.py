@@ -4,13 +4,14 @@ The client calls this before it returns an object, so no other code sees a shell
 """
 
 import re
+from collections.abc import Iterable
 
-from replace_etcd.kubernetes.objects import Object
-from replace_etcd.runtime.passwords import without_passwords
-from replace_etcd.runtime.shell_traces import switches_tracing_on, without_traces
+from replace_etcd.kubernetes.objects import Container, EnvVar, Object, Pod, Volume
+from replace_etcd.runtime.passwords import SECRET_NAME, without_passwords
+from replace_etcd.runtime.shell_traces import Origin, without_traces
 
-CUT_BYTES, CUT_LINES = 2000, 80
-"""A termination message of this size may be the end of a log, of which the kubelet takes 2 KiB or 80 lines."""
+CUT_BYTES = 2000
+"""A termination message of this size may be the end of a log, and begin in the middle of a word."""
 _BEFORE_OUTPUT = re.compile(
     r"(?:\(combined from similar events\): )?"
     r"(?:\w+ probe (?:failed|warning|errored[\w ]*): "
@@ -20,18 +21,26 @@ _BEFORE_OUTPUT = re.compile(
 _QUOTED_OUTPUT = re.compile(r', message: "(.*?)"?$', re.DOTALL)
 """Older kubelets repeat a hook's output as a string of Go."""
 _STATUSES = ("initContainerStatuses", "containerStatuses", "ephemeralContainerStatuses")
-_SCRIPTS = ("command", "args", "env")
-_HANDLERS = ("lifecycle", "startupProbe", "livenessProbe", "readinessProbe")
 
 
-def traces_its_script(pod: Object, container: str) -> bool:
-    """Whether the manifest switches on a trace of what this container runs."""
-    return any(_switches_on(each, _SCRIPTS) for each in _containers(pod) if each.get("name") == container)
+def origin_of(pod: Pod, container: str | None, files: Iterable[str] = ()) -> Origin:
+    """Return what the manifest says about one container, or about all. `files` are the texts of their ConfigMaps."""
+    containers = _containers(pod, container)
+    names = [pod.name, pod.namespace, pod.subdomain, *(address.ip for address in pod.addresses)]
+    texts = [*names, *files, *(text for each in containers for text in _public_texts(each))]
+    variables = [variable for each in containers for variable in each.env]
+    return Origin(
+        without_passwords("\n".join(texts)),
+        has_secrets=not containers
+        or any(each.secret_key or (each.value and SECRET_NAME.search(each.name)) for each in variables)
+        or any(source.secret for each in containers for source in each.env_from)
+        or any(map(_may_have_secrets, _volumes(pod, container))),
+    )
 
 
-def traces_a_handler(pod: Object) -> bool:
-    """Whether the manifest switches on a trace of a probe or a hook."""
-    return any(_switches_on(each, (*_HANDLERS, "env")) for each in _containers(pod))
+def mounted_config_maps(pod: Pod, container: str | None) -> set[str]:
+    """Return the names of the ConfigMaps in which the scripts of one container, or of all, may be."""
+    return {each.config_map.name for each in _volumes(pod, container) if each.config_map}
 
 
 def clean_status(pod: Object) -> None:
@@ -39,37 +48,54 @@ def clean_status(pod: Object) -> None:
     for status in (each for name in _STATUSES for each in (pod.get("status") or {}).get(name) or ()):
         for states in (status.get("state") or {}, status.get("lastState") or {}):
             if (ended := states.get("terminated")) and (message := ended.get("message")):
-                is_traced = traces_its_script(pod, status["name"])
-                ended["message"] = _clean_termination(message, is_traced=is_traced)
+                whole_lines = message.partition("\n")[2] if len(message.encode()) >= CUT_BYTES else message
+                origin = origin_of(Pod(pod), status["name"])
+                ended["message"] = without_passwords(without_traces(whole_lines, origin))
             if (waiting := states.get("waiting")) and (message := waiting.get("message")):
-                waiting["message"] = clean_report(message, is_traced=traces_a_handler(pod))
+                waiting["message"] = clean_report(message, origin_of(Pod(pod), status["name"]))
 
 
-def clean_report(message: str, *, is_traced: bool) -> str:
+def has_output(message: str) -> bool:
+    """Whether a message of Kubernetes quotes the output of a probe or a hook."""
+    return bool(_BEFORE_OUTPUT.match(message))
+
+
+def clean_report(message: str, origin: Origin) -> str:
     """Return a message of Kubernetes without passwords, and without the trace of a probe or a hook that it quotes."""
-    head = _BEFORE_OUTPUT.match(message)
-    if head is None:
-        return without_passwords(message)
-    output = _QUOTED_OUTPUT.sub(lambda found: "\n" + found[1].replace("\\n", "\n"), message[head.end() :])
-    return without_passwords(head[0]) + without_passwords(without_traces(output, is_traced=is_traced))
+    if head := _BEFORE_OUTPUT.match(message):
+        output = _QUOTED_OUTPUT.sub(lambda found: "\n" + found[1].replace("\\n", "\n"), message[head.end() :])
+        message = head[0] + without_traces(output, origin)
+    return without_passwords(message)
 
 
-def _clean_termination(message: str, *, is_traced: bool) -> str:
-    if len(message.encode()) >= CUT_BYTES:
-        message, is_traced = message.partition("\n")[2], True
-    is_traced = is_traced or message.count("\n") >= CUT_LINES
-    return without_passwords(without_traces(message, is_traced=is_traced))
+def _containers(pod: Pod, name: str | None) -> list[Container]:
+    return [each for each in pod.all_containers if name in (None, each.name)]
 
 
-def _containers(pod: Object) -> list[Object]:
-    spec = pod.get("spec") or {}
-    return [*(spec.get("initContainers") or ()), *(spec.get("containers") or ())]
+def _volumes(pod: Pod, container: str | None) -> list[Volume]:
+    mounted = {mount.name for each in _containers(pod, container) for mount in each.mounts}
+    return [volume for volume in pod.volumes if volume.name in mounted]
 
 
-def _switches_on(container: Object, fields: tuple[str, ...]) -> bool:
-    return any(switches_tracing_on(_as_line(container.get(field))) for field in fields)
+def _may_have_secrets(volume: Volume) -> bool:
+    """A secret store's driver mounts a CSI volume, and its agent writes into an `emptyDir` in memory."""
+    return (
+        volume.source_type in ("secret", "csi")
+        or volume.medium == "Memory"
+        or any(each.secret or each.issued_files for each in volume.projections)
+    )
 
 
-def _as_line(value: object) -> str:
-    parts = list(value.values()) if isinstance(value, dict) else value
-    return " ".join(map(_as_line, parts)) if isinstance(parts, list) else str(parts)
+def _public_texts(container: Container) -> list[str]:
+    probes = (container.startup_probe, container.liveness_probe, container.readiness_probe)
+    handlers = (*probes, container.post_start, container.pre_stop)
+    commands = [container.command_line, *(handler.command for handler in handlers)]
+    paths = [mount.path for mount in container.mounts]
+    return [*map(" ".join, commands), *paths, *map(_public_part, container.env)]
+
+
+def _public_part(variable: EnvVar) -> str:
+    """A value in the manifest may be a password, too, unless it is a path, a URL or the prefix of a trace."""
+    value = variable.value or ""
+    is_place = (value.startswith("/") or "://" in value) and not SECRET_NAME.search(variable.name)
+    return f"{variable.name}='{value}'" if is_place or variable.name == "PS4" else variable.name

@@ -18,7 +18,7 @@ from replace_etcd.models.errors import (
     Unauthenticated,
 )
 from replace_etcd.runtime.passwords import without_passwords
-from replace_etcd.runtime.shell_traces import without_marked_traces
+from replace_etcd.runtime.shell_traces import without_usual_traces
 
 WITH_VERSION = "resourceVersion should not be set on objects to be created"
 MORE_THAN_ONE_PDB = "more than one PodDisruptionBudget"
@@ -107,7 +107,7 @@ def command_result(command: str, stderr: bytearray, status: bytearray) -> Comman
     if not status:
         raise ConnectionLost(f"{command}: the connection closed before the command's exit status arrived")
     ended = json.loads(status)
-    errors = without_passwords(without_marked_traces(stderr.decode(errors="replace")))
+    errors = without_passwords(without_usual_traces(stderr.decode(errors="replace")))
     if ended.get("status") == "Success":
         return CommandResult("", errors, 0)
     for cause in (ended.get("details") or {}).get("causes") or []:

@@ -1,7 +1,10 @@
 """The client returns no trace of a shell, wherever the kubelet reports a container's output. Real shells write it."""
 
+import base64
 import json
+import random
 import shutil
+import string
 import subprocess
 from contextlib import asynccontextmanager
 
@@ -20,7 +23,7 @@ from replace_etcd.kubernetes.client.admin_cluster import Configuration, Kubernet
 from replace_etcd.kubernetes.client.responses import cluster_error, command_result
 from replace_etcd.kubernetes.cluster import EVENT, POD
 from replace_etcd.models.errors import CommandFailed
-from replace_etcd.runtime.shell_traces import without_traces
+from replace_etcd.runtime.shell_traces import Origin, without_traces
 from tests.unit.diagnosis.real_logs import LOGS, RELEASES
 
 SECRET = "Zq7hunter"
@@ -32,14 +35,14 @@ copy=$(echo "$PW" | cat)
 printf '%s' "$(printf '%s' "$PW")" | cat >/dev/null
 true "first line
 $PW
-password: $PW
+error: $PW is invalid
 it's $PW too"
 printf 'waiting...' >&2
 true login "$PW"
 echo "{ERROR}" >&2
 exit 1
 """
-SHELLS = {"bash": ["bash"], "sh": ["sh"], "busybox": ["busybox", "sh"]}
+SHELLS = {"bash": ["bash"], "dash": ["dash"], "busybox": ["busybox", "sh"]}
 WAYS = {
     "set -x": ([], "set -x"),
     "option -x": (["-x"], ""),
@@ -49,12 +52,18 @@ WAYS = {
     "PS4 with a place": ([], "PS4='[start.sh:12] '; set -x"),
     "PS4 with a level": ([], "PS4='DEBUG: '; set -x"),
     "empty PS4": ([], "PS4=; set -x"),
+    "PS4 like a sentence": ([], "PS4='Now running the '; set -x"),
+    "PS4 like an error": ([], "PS4='ERROR: line $LINENO: '; set -x"),
+    "PS4 with a date": ([], "PS4='$(date) '; set -x"),
 }
+FROM_SECRET = [{"name": "PW", "valueFrom": {"secretKeyRef": {"name": "root", "key": "password"}}}]
+MOUNTED = {"env": [], "volumeMounts": [{"name": "files", "mountPath": "/files"}]}
+each_shell = pytest.mark.parametrize("shell", [name for name in SHELLS if shutil.which(name)])
 
 
-def output_of(*command):
+def output_of(*command, secret=SECRET):
     ended = subprocess.run(
-        command, env={"PW": SECRET, "PATH": "/usr/bin:/bin"}, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
+        command, env={"PW": secret, "PATH": "/usr/bin:/bin"}, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
         text=True, check=False, timeout=60,
     )  # fmt: skip
     return ended.stdout
@@ -63,18 +72,21 @@ def output_of(*command):
 TRACE = output_of("bash", "-xc", USES)
 
 
-def pod(command=("/start.sh",), message="", **container):
+def pod(command=("/start.sh",), message="", volume=None, **container):
     ended = {"terminated": {"message": message}}
     status = {"name": "etcd", "state": ended, "lastState": ended}
     return {
         "metadata": {"name": "a"},
-        "spec": {"containers": [{"name": "etcd", "command": command, **container}]},
+        "spec": {
+            "containers": [{"name": "etcd", "command": command, "env": FROM_SECRET, **container}],
+            "volumes": [{"name": "files", **volume}] if volume else [],
+        },
         "status": {"containerStatuses": [status], "initContainerStatuses": [status]},
     }
 
 
 @asynccontextmanager
-async def api_server(manifest, log="", event=""):
+async def api_server(manifest, log="", event="", script=None):
     async def handle(request):
         if request.path.endswith("/log"):
             return web.Response(
@@ -83,6 +95,11 @@ async def api_server(manifest, log="", event=""):
         if request.path.endswith("/events"):
             subject = {"kind": "Pod", "namespace": "shop", "name": "a"}
             return web.json_response({"items": [{"message": event, "involvedObject": subject}]})
+        if request.path.endswith("/selfsubjectaccessreviews"):
+            return web.json_response({"status": {"allowed": script is not None}})
+        if request.path.endswith("/configmaps/scripts"):
+            return web.json_response({"data": {"start.sh": script}})
+        assert "/pods" in request.path, "no Secret is read"
         if manifest is None:
             return web.json_response({}, status=403)
         return web.json_response({"items": [manifest]} if request.path.endswith("/pods") else manifest)
@@ -95,14 +112,14 @@ async def api_server(manifest, log="", event=""):
             await cluster.close()
 
 
-async def log_of(log, manifest, lines=100):
-    async with api_server(manifest, log) as cluster:
+async def log_of(log, manifest, lines=100, script=None):
+    async with api_server(manifest, log, script=script) as cluster:
         return await cluster.read_log("shop", "a", "etcd", lines=lines)
 
 
 @pytest.mark.parametrize("way", WAYS)
-@pytest.mark.parametrize("shell", [name for name in SHELLS if shutil.which(name)])
-async def test_log_has_the_error_and_no_trace(shell, way, tmp_path):
+@each_shell
+async def test_log_has_the_error_and_no_secret(shell, way, tmp_path):
     """The script is in the image, so only the log shows that it traces."""
     options, first = WAYS[way]
     (tmp_path / "start.sh").write_text(first + USES)
@@ -111,6 +128,7 @@ async def test_log_has_the_error_and_no_trace(shell, way, tmp_path):
     assert SECRET in written
     assert SECRET not in log
     assert ERROR in log.splitlines()
+    assert not any(command in log for command in ("user add", "exit 1", "echo"))
 
 
 @pytest.mark.parametrize(
@@ -141,38 +159,106 @@ async def test_syntax_error_of_an_inline_script_stays(options):
         "ERROR: the volume is of an older release; run /migrate && kubectl delete pod a",
         "[fatal] to start on this volume, run echo yes >/disk/confirmed",
         "[entrypoint] refusing to start on a restored volume without ALLOW_RESTORED=true",
+        "the restore hook has ended with exit 1",
+        "chown: changing ownership of '/bitnami/etcd/data': Operation not permitted",
+        'Error: bad member ID arg (strconv.ParseUint: parsing "": invalid syntax), expecting ID in Hex',
+        "curl: (7) Failed to connect to 10.0.0.1 port 2379 after 3 ms: Couldn't connect to server",
+        "2027-01-05T18:00:01.123456Z Headless service domain does not have an IP per initial member!",
         "start.sh: this volume is too old for --data-dir",
     ],
 )
-async def test_error_that_advises_a_command_is_no_trace(error):
+async def test_message_of_an_untraced_script_in_the_image_stays(error):
     log = f"Checking the volume\n{error}\n"
     assert await log_of(log, pod()) == log
 
 
-@pytest.mark.parametrize("prefix", ["Line $LINENO: ", "$(date) "])
-async def test_single_traced_command_is_no_sentence(prefix):
-    written = output_of("bash", "-c", f"PS4='{prefix}'; set -x; true -u root:$PW")
+@each_shell
+@pytest.mark.parametrize("prefix", ["", "Line $LINENO: ", "$(date) ", "error: ", "cannot run the ", "\t"])
+@pytest.mark.parametrize("command", ['true "$PW"', "COPY=$PW", 'true "a\nfailed: no such $PW"'])
+async def test_single_traced_command_that_looks_like_a_message_has_no_secret(shell, prefix, command):
+    written = output_of(*SHELLS[shell], "-c", f"PS4='{prefix}'; set -x; {command}")
     assert SECRET in written
     assert SECRET not in await log_of(written, pod())
 
 
-async def test_set_v_prints_no_line_of_the_script(tmp_path):
-    (tmp_path / "start.sh").write_text(f'set -v\ntrue login {SECRET}\necho "{ERROR}" >&2\n')
-    assert await log_of(output_of("bash", str(tmp_path / "start.sh")), pod()) == f"{ERROR}\n"
+@pytest.mark.parametrize(
+    "secret", ["correcthorse", "73915528", "open/Sesame+a==", "a#b$c", "пароль", "my-zebra"]
+)
+async def test_no_piece_and_no_encoding_of_a_secret_stays(secret):
+    script = 'PS4="run "; set -x; true "root:$PW" "$(printf %s "$PW" | base64)"'
+    written = output_of("bash", "-c", script, secret=secret)
+    assert base64.b64encode(secret.encode()).decode() in written
+    assert set((await log_of(written, pod())).split()) <= {
+        "run",
+        "rrun",
+        "true",
+        "printf",
+        "%s",
+        "base64",
+        "***",
+    }
+
+
+@pytest.mark.parametrize("signs", [string.hexdigits, string.ascii_lowercase, string.printable[:94]])
+def test_generated_passwords_are_hidden(signs):
+    generator = random.Random(0)  # noqa: S311
+    passwords = ["".join(generator.choices(signs, k=10)) for _ in range(2000)]
+    assert {without_traces(f"login {each}", Origin()) for each in passwords} == {"login ***"}
 
 
 @pytest.mark.parametrize(
     "manifest",
     [
-        pod(["sh", "-c", "set -e -o pipefail -x\nlogin"]),
-        pod(["bash", "-euxc", "login"]),
-        pod(env=[{"name": "PS4", "value": "run "}]),
-        pod(env=[{"name": "SHELLOPTS", "value": "xtrace"}]),
+        pod(),
+        pod(env=[{"name": "ROOT_PW", "value": SECRET}]),
+        pod(env=[], envFrom=[{"secretRef": {"name": "root"}}]),
+        pod(volume={"secret": {"secretName": "root"}}, **MOUNTED),
+        pod(volume={"projected": {"sources": [{"secret": {"name": "root"}}]}}, **MOUNTED),
+        pod(volume={"csi": {"driver": "secrets-store.csi.k8s.io"}}, **MOUNTED),
+        pod(volume={"emptyDir": {"medium": "Memory"}}, **MOUNTED),
+        pod(name="another"),
         None,
     ],
 )
-async def test_trace_without_any_sign_is_dropped_unless_the_manifest_rules_it_out(manifest):
+async def test_unknown_word_is_hidden_if_the_container_may_have_a_secret(manifest):
+    assert await log_of(f"run login {SECRET}\n", manifest) == "run login ***\n"
+
+
+async def test_container_without_a_secret_keeps_its_words_unless_it_traces():
+    manifest, message = pod(env=[], volume={"secret": {"secretName": "of-a-sidecar"}}), "Datei fehlt\n"
+    assert await log_of(message, manifest) == message
+    assert await log_of(f"+ true a\n{message}", manifest) == "*** ***\n"
+
+
+async def test_token_of_the_service_account_is_hidden_in_every_container():
+    assert await log_of("run true eyJhbGciOiJSUzI1NiJ9.eyJhdWQiOlt9.c2ln\n", pod(env=[])) == "run true ***\n"
+
+
+@each_shell
+@pytest.mark.parametrize("prefix", ["[start.sh:${LINENO}] ", "Now running ", "$(date) ", ""])
+@pytest.mark.parametrize("place", ["command", "ConfigMap"])
+async def test_readable_script_shows_its_prefix_and_its_words(shell, prefix, place):
+    script = f"PS4='{prefix}'; set -x\ntrue \"$PW\"\nls /Datei/fehlt\nexit 1\n"
+    mounting = pod(volume={"configMap": {"name": "scripts"}}, volumeMounts=MOUNTED["volumeMounts"])
+    manifest = pod(["sh", "-c", script]) if place == "command" else mounting
+    (error,) = (await log_of(output_of(*SHELLS[shell], "-c", script), manifest, script=script)).splitlines()
+    assert error.startswith("ls: ")
+    assert "/Datei/fehlt" in error
+
+
+async def test_variable_shows_the_prefix():
+    manifest = pod(env=[{"name": "PS4", "value": "run "}])
     assert await log_of(f"run login {SECRET}\nlogin: access denied\n", manifest) == "login: access denied\n"
+
+
+async def test_message_may_begin_like_the_trace():
+    script = f'PS4="[start] "; echo "[start] {ERROR}"'
+    assert await log_of(output_of("sh", "-c", script), pod(["sh", "-c", script])) == f"[start] {ERROR}\n"
+
+
+async def test_set_v_prints_no_line_of_the_script(tmp_path):
+    (tmp_path / "start.sh").write_text(f'set -v\ntrue login {SECRET}\necho "{ERROR}" >&2\n')
+    assert await log_of(output_of("bash", str(tmp_path / "start.sh")), pod()) == f"{ERROR}\n"
 
 
 async def test_log_with_only_a_trace_is_not_empty_and_has_no_error():
@@ -184,24 +270,24 @@ async def test_log_with_only_a_trace_is_not_empty_and_has_no_error():
 
 async def test_output_without_a_trace_stays_whole():
     log = "waiting for the peers\n+------+\nC++ and etcd 3.5+ are here\nstarting with --name a\n"
-    assert await log_of(log, pod(["sh", "-ec", "start"])) == log
+    assert await log_of(log, pod(env=[])) == log
 
 
 async def test_last_lines_do_not_begin_inside_a_trace():
-    log = output_of("sh", "-xc", 'true "a\nb\nc\n$PW\n$PW"; cat /no/such/file')
+    log = output_of("bash", "-xc", 'true "a\nb\nc\n$PW\n$PW"; cat /no/such/file')
     assert await log_of(log, pod(), lines=3) == "cat: /no/such/file: No such file or directory\n"
 
 
 def test_log_may_be_cut_anywhere():
     for start in range(len(TRACE)):
-        assert SECRET not in without_traces(TRACE[start:])
-        assert SECRET not in without_traces(TRACE[:start])
+        assert SECRET not in without_traces(TRACE[start:], Origin())
+        assert SECRET not in without_traces(TRACE[:start], Origin())
 
 
 @pytest.mark.parametrize("release", RELEASES)
 def test_etcd_is_understood_as_before_behind_a_trace(release):
     for log in (scenario["log"] for scenario in LOGS[release].values()):
-        cleaned = without_traces(f"+ login {SECRET}\n+ exec etcd\n{log}")
+        cleaned = without_traces(f"+ login {SECRET}\n+ exec etcd\n{log}", Origin())
         for read in (read_log, last_error, is_etcd_log):
             assert read(cleaned) == read(log)
 
