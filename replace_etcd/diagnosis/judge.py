@@ -62,7 +62,6 @@ from replace_etcd.models.etcd_diagnosis import (
 from replace_etcd.models.in_words import enumerated, number_in_words
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.observation.value import MemberEvidence, Observation
-from replace_etcd.runtime.passwords import without_passwords
 
 FORMING_SECONDS = 60.0
 """For this long after a member's start, its name may be missing from the DNS, so that the members find no leader."""
@@ -182,13 +181,12 @@ def diagnose_member(finding: Finding, member: MemberEvidence, stateful_set: Stat
 
 
 def _member_diagnosis(pod: str, finding: Finding, remedy: Remedy | None) -> MemberDiagnosis:
-    log = [without_passwords(line) for line in finding.log]
     return MemberDiagnosis(
         pod=pod,
         cause=finding.cause,
         finding=finding.text,
         remedy=remedy,
-        log=log,
+        log=list(finding.log),
         is_symptom=finding.is_symptom,
     )
 

@@ -45,7 +45,9 @@ CANCELLED_TXN_PANICS = ((3, 5, 0), (3, 5, 6))
 WITHOUT_VERIFICATION = {"insecure-skip-tls-verify": "true", "insecure-transport": "false"}
 """Without TLS files, `etcdctl` 3.4 and 3.5 ignore the first option unless they also get the second."""
 
-LOG_IN = (
+NO_TRACE = "{ set +x; } 2>/dev/null; "
+"""Begins a script that handles a password, because `SHELLOPTS` in the container may ask for a trace."""
+LOG_IN = NO_TRACE + (
     'password=${ETCD_ROOT_PASSWORD:-$(cat "${ETCD_ROOT_PASSWORD_FILE:-/dev/null}")};'
     ' [ -z "$password" ] || export ETCDCTL_USER=root ETCDCTL_PASSWORD="$password"; exec "$@"'
 )

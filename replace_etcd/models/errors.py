@@ -10,6 +10,7 @@ from typing import ClassVar
 
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.remedy import Remedy
+from replace_etcd.runtime.passwords import without_passwords
 
 
 class ReplacementError(Exception):
@@ -32,7 +33,8 @@ class ReplacementError(Exception):
         remedies: Sequence[Remedy] = (),
     ) -> None:
         """`cause` is one sentence, or another error's `Failure`, whose findings and remedies are kept."""
-        first = cause if isinstance(cause, Failure) else Failure(cause=str(cause), said=said)
+        sentence = without_passwords(str(cause))  # it may quote a tool or a library
+        first = cause if isinstance(cause, Failure) else Failure(cause=sentence, said=said)
         self.failure = Failure.of(first, *findings).with_remedies(*remedies)
         super().__init__(str(self.failure), *more)
 

@@ -38,7 +38,6 @@ from replace_etcd.observation.value import Observation
 from replace_etcd.observation.whole_etcd import with_service
 from replace_etcd.runs.situations import remedy_to_diagnose
 from replace_etcd.runtime.gather import gather
-from replace_etcd.runtime.passwords import without_passwords
 from replace_etcd.runtime.token_bucket import TokenBucket
 from replace_etcd.settings import Settings
 from replace_etcd.steps.toolbox import TemporalIdentity, Toolbox
@@ -98,7 +97,7 @@ async def survey_directly(
         try:
             return await _survey(tools, namespace, describe, comparison)
         except ReplacementError as error:
-            not_seen = [without_passwords(f"the cluster could not be read: {error}")]
+            not_seen = [f"the cluster could not be read: {error}"]
             return DirectSurvey(Diagnosed(etcds=[], not_seen=not_seen, made_at=datetime.now(UTC)), [])
 
 
@@ -118,7 +117,7 @@ async def _tools_of_person(
         bucket = TokenBucket(settings.api_qps, settings.api_burst)
         cluster = await connect(kubeconfig or default_kubeconfig(), settings.context, bucket, overrides)
     except ConfigException as error:
-        raise NoKubeconfig(without_passwords(str(error))) from None
+        raise NoKubeconfig(str(error)) from None
     no_runs = cast(ReplacementRuns, None)  # a survey asks Temporal nothing
     try:
         yield Toolbox(cluster, settings, TemporalIdentity("", ""), no_runs)
@@ -156,8 +155,8 @@ async def _survey(
         diagnosed = [*map(_without_unchecked_advice, diagnosed)]
     result = Diagnosed(
         etcds=diagnosed,
-        not_seen=[without_passwords(each) for each in not_seen],
-        not_read=[without_passwords(each) for each in found.not_read],
+        not_seen=not_seen,
+        not_read=found.not_read,
         made_at=datetime.now(UTC),
         held=stopped,
     )
@@ -276,9 +275,7 @@ def _diagnosed(
             for on_volume in kept.values()
             for each in on_volume.directories
         ],
-        kept_not_listed={
-            pod: without_passwords(each.why_incomplete) for pod, each in kept.items() if each.why_incomplete
-        },
+        kept_not_listed={pod: each.why_incomplete for pod, each in kept.items() if each.why_incomplete},
     )
 
 
@@ -293,7 +290,7 @@ def next_step(found: ExaminedEtcd) -> Remedy:
             return remedy_to_try_password(found.evidence)
         why = why_uncompared(found.evidence) if found.evidence else ""
         return (remedy_to_compare(why) if why else FIX_ACCESS).then("diagnose again", again)
-    step = diagnosis.next.remedy.with_prose(without_passwords)
+    step = diagnosis.next.remedy
     if diagnosis.cure is Cure.RESTORE and diagnosis.next.kind is ActionKind.RESTORE:
         report = ours("diagnose", user_cluster=found.etcd.namespace, report="etcd-report.json")
         step = step.otherwise(

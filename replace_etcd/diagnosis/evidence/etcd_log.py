@@ -14,6 +14,7 @@ from itertools import takewhile
 
 from replace_etcd.diagnosis.evidence import etcd_messages as messages
 from replace_etcd.diagnosis.evidence.etcd_messages import LoggedCause, LogMessage
+from replace_etcd.runtime.passwords import without_passwords
 
 _WIDTH = 200
 _DAMAGE = (LoggedCause.DAMAGED_LOG, LoggedCause.DAMAGED_DATABASE)
@@ -384,8 +385,9 @@ def _pattern(phrase: str) -> re.Pattern[str]:
 
 
 def _shorten(text: str) -> str:
-    """Shorten text to one printable line. A Go error has its cause at the end, so the middle is left out."""
-    line = " ".join("".join(c if c.isprintable() else " " for c in _COLOUR.sub("", text)).split())
+    """Return one printable line without passwords. A Go error has its cause at the end, so the middle is left out."""
+    printable = "".join(c if c.isprintable() else " " for c in _COLOUR.sub("", text))
+    line = without_passwords(" ".join(printable.split()))
     return line if len(line) <= _WIDTH else f"{line[:80]} ... {line[85 - _WIDTH :]}"
 
 

@@ -7,12 +7,17 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any
 
+from replace_etcd.runtime.passwords import without_passwords
+
 Overrides = Mapping[str, Any]
 """The values of kubectl's flags, keyed by the name of the kubeconfig field that each flag overrides."""
 
 
 class ConfigException(Exception):
     """The kubeconfig or the credentials cannot be used; the message says why, in one sentence."""
+
+    def __init__(self, message: str) -> None:
+        super().__init__(without_passwords(message))  # it may quote a credential plugin, or a proxy's URL
 
 
 @dataclass

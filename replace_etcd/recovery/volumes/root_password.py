@@ -10,6 +10,7 @@ from enum import Enum, auto
 
 from replace_etcd.etcd.client import output_of
 from replace_etcd.etcd.command_results import PASSWORD_REJECTED, denial_in
+from replace_etcd.etcd.etcdctl import NO_TRACE
 from replace_etcd.kubernetes.cluster import CommandResult
 from replace_etcd.models.target import EtcdctlAccess
 from replace_etcd.recovery.volumes.pod import SHELL
@@ -32,8 +33,8 @@ case ${ETCDCTL_USER:-} in root) offer "${ETCDCTL_PASSWORD:-}" ;; root:*) offer "
 unset ETCDCTL_USER ETCDCTL_PASSWORD
 case $found in "") doubt=NONE ;; *[[:space:]]*) doubt=WHITE_SPACE ;; esac
 """
-LOG_IN = FIND + '[ -n "$found" ] && ETCDCTL_USER=root ETCDCTL_PASSWORD=$found exec "$@"'
-PRINT = FIND + r"""[ -z "$doubt" ] && printf '%s\n' "$found" """
+LOG_IN = NO_TRACE + FIND + '[ -n "$found" ] && ETCDCTL_USER=root ETCDCTL_PASSWORD=$found exec "$@"'
+PRINT = NO_TRACE + FIND + r"""[ -z "$doubt" ] && printf '%s\n' "$found" """
 
 
 class PasswordObjection(Enum):

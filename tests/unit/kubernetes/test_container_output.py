@@ -19,10 +19,12 @@ from replace_etcd.diagnosis.evidence.etcd_log import (
     last_lines,
     read_log,
 )
-from replace_etcd.kubernetes.client.admin_cluster import Configuration, KubernetesCluster
+from replace_etcd.etcd import etcdctl
+from replace_etcd.kubernetes.client.admin_cluster import ConfigException, Configuration, KubernetesCluster
 from replace_etcd.kubernetes.client.responses import cluster_error, command_result
 from replace_etcd.kubernetes.cluster import EVENT, POD
-from replace_etcd.models.errors import CommandFailed
+from replace_etcd.models.errors import CommandFailed, NotStarted, OutcomeUnknown
+from replace_etcd.recovery.volumes import root_password
 from replace_etcd.runtime.shell_traces import Origin, without_traces
 from tests.unit.diagnosis.real_logs import LOGS, RELEASES
 
@@ -342,3 +344,30 @@ def test_error_of_a_webhook_has_no_password():
     )
     assert SECRET not in f"{error} {error.message} {error.causes}"
     assert "ROOT_PASSWORD=*** is not allowed" in str(error)
+
+
+@pytest.mark.parametrize(
+    "quote",
+    [
+        pytest.param(lambda said: str(NotStarted(f"exec failed: {said}")), id="cause of an error"),
+        pytest.param(lambda said: str(ConfigException(f"the plugin failed: {said}")), id="credential plugin"),
+        pytest.param(
+            lambda said: str(last_lines(json.dumps({"level": "warn", "msg": said}))), id="etcd's log"
+        ),
+    ],
+)
+def test_other_foreign_text_has_no_password(quote):
+    """The middle of a long line of a log is left out, and with it the name by which the password is found."""
+    assert SECRET not in quote(f"{'a ' * 50}password={SECRET}{' b' * 53}")
+
+
+def test_failure_of_the_runtime_has_no_password():
+    status = json.dumps({"status": "Failure", "message": f"cannot run etcdctl --password {SECRET}"})
+    with pytest.raises(OutcomeUnknown, match=r"--password \*\*\*$"):
+        command_result("etcdctl", bytearray(), bytearray(status.encode()))
+
+
+@pytest.mark.parametrize("script", [etcdctl.LOG_IN, root_password.LOG_IN])
+def test_our_scripts_with_the_password_switch_off_the_trace_of_the_container(script):
+    variables = ["SHELLOPTS=xtrace", f"ETCD_ROOT_PASSWORD={SECRET}"]
+    assert output_of("env", *variables, "bash", "-c", script, "sh", "echo", "done") == "done\n"
