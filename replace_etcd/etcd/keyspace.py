@@ -215,7 +215,7 @@ def _is_behind(answer: CommandResult, since: int) -> bool:
 def hash_at_revision_of(newest: CommandResult) -> list[str]:
     """Return the `etcdctl` arguments that compute a hash at the same revision as the result `newest`.
 
-    `--rev` cannot name the revision of a compaction: older releases refuse it, and newer releases return the hash that
+    `--rev` cannot name the revision of a compaction: older etcd releases refuse it, and newer ones return the hash that
     they stored before that compaction.
     """
     own = parse_hash(newest.stdout)

@@ -29,7 +29,7 @@ from replace_etcd.temporal import search_attributes
 from replace_etcd.temporal.sdk_errors import REFUSED, in_words
 
 OLDEST_SERVER = "1.25"
-"""The first release in which updates, by which every answer is sent, are on by default."""
+"""Temporal's first version in which updates, by which every answer is sent, are on by default."""
 KEYWORDS_IN_SQL = 10
 """How many Keyword attributes a namespace can have by default, if the visibility store is a SQL database."""
 SQL_STORES = ("mysql", "postgres", "sqlite")
@@ -82,7 +82,7 @@ def is_too_old(version: str) -> bool:
 
 
 async def check_server(client: Client) -> Check:
-    """Check the server's release. An old release is only a warning, because workers can still finish their runs."""
+    """Check the server's version. An old version is only a warning, because workers can still finish their runs."""
     name = "Temporal"
     try:
         info = await client.workflow_service.get_system_info(GetSystemInfoRequest(), timeout=TIMEOUT)

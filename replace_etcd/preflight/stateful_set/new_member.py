@@ -82,7 +82,7 @@ def service_of(pod: str, peer_urls: list[str]) -> str | None:
 def check_probes(manifest: Manifest, procedure: PlannedProcedure, statuses: dict[str, MemberStatus]) -> Check:
     """Refuse if a probe would restart the new member while it receives its snapshot, which restarts the transfer.
 
-    For the runbook's etcd (kubeception) this is only a warning, as in earlier releases.
+    For the runbook's etcd (kubeception) this is only a warning.
     """
     name = "probes of new pods"
     container = manifest.stateful_set.template.container_spec(manifest.container)

@@ -117,7 +117,7 @@ async def save_source(
     if not (has_authentication and has_secret):
         target = changed(target, client_secret="", client_password_key="")
     if others and restore.source and restore.source.reading is Reading.FILE:
-        copy.unchanged_snapshot = ""  # the file may be of an older release, which the copy has upgraded
+        copy.unchanged_snapshot = ""  # the file may be of an older etcd, which the copy has upgraded
     with reporting("saving a snapshot of the source"):
         await gather(copy.save(SOURCE), *map(share, others))
     _, can_bump = await volume.restore_tool()

@@ -218,7 +218,7 @@ class OpenedCopy:
             "force-new-cluster": True,
             "quota-backend-bytes": QUOTA,
             "listen-client-urls": ",".join(filter(None, [self._url, self._url_for_pods])),
-            # A port that serves gRPC without HTTP sends a snapshot faster. Old releases ignore this option.
+            # A port that serves gRPC without HTTP sends a snapshot faster. Old etcd releases ignore this option.
             "listen-client-http-urls": f"https://127.0.0.1:{self._port + 2}",
             "advertise-client-urls": self._url,
             "client-transport-security": self._only_root,

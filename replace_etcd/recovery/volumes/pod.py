@@ -166,7 +166,7 @@ def _host_aliases(target: RecoveryTarget) -> list[Object]:
     """Return the `hostAliases` that resolve the names in each member's URLs to its pod's address, or to loopback.
 
     DNS may not list a member that is not Ready. `snapshot save` has to resolve the member's name, and so does
-    `snapshot restore` of older releases.
+    `snapshot restore` of older etcd releases.
     """
     aliases = []
     for member in target.members:
