@@ -272,18 +272,14 @@ SCHEDULE_RETRY_SECONDS = 5.0
 async def working(
     client: Client, tools: Toolbox, interceptors: Sequence[Interceptor] = ()
 ) -> AsyncIterator[None]:
-    """Run the Temporal workers of the main task queue and of the queue for long waits (`StepOptions.waits`).
-
-    The main queue has every activity: a replacement that was started by a release without the second queue sends all
-    its activities there.
-    """
+    """Run the Temporal workers of the main task queue and of the queue for long waits (`StepOptions.waits`)."""
     settings = tools.settings
     of_runs = ReplacementRunActivities(
         client, settings.admin_cluster, needs_verified_approval=settings.only_verified_approvals
     )
     groups = [*(kind(tools) for kind in STEPS), of_runs]
     activities = [MethodType(method, group) for group in groups for method in ACTIVITIES[type(group)]]
-    if isinstance(tools.cluster, admin_cluster.KubernetesCluster):  # another program may pass its own client
+    if isinstance(tools.cluster, admin_cluster.KubernetesCluster):  # only the real client has a user
         interceptors = [*interceptors, ActingUser(tools.cluster.own_user.name)]
     common: dict[str, Any] = {
         "interceptors": [StepErrors(), *interceptors, logs.StepLogs()],

@@ -98,7 +98,6 @@ class EtcdMemberActivities(Activities):
 
         `SnapshotGone` is raised only while no command can have been sent. Afterwards the result reports that loss.
         """
-        input = RemovalInput.model_validate(dict(input))  # a caller of release 0.5.0 passes a `StepInput`
         target = input.target
         attempt = Attempt(self._tools, input)
         try:

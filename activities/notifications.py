@@ -86,7 +86,7 @@ class NotificationActivities(Activities):
 
 
 def _checkpoint(done: Done) -> Checkpoint:
-    """Return the heartbeat. Keep its text: the next attempt may run in a release up to 0.4.0, which parses it."""
+    """Return the heartbeat, from which the next attempt reads which receivers are done."""
     entries = (f"{name} gave up: {why}" if why else name for name, why in done.items())
     return Checkpoint(f"told: {', '.join(entries)}", [*done.items()])
 
@@ -95,10 +95,6 @@ def _done_before() -> Done:
     match activity.info().heartbeat_details:
         case [_, value]:
             return dict(value)
-        # A release up to 0.4.0 has written only the text.
-        case [str(text)] if text.startswith("told: "):
-            entries = text.removeprefix("told: ").split(", ")
-            return dict(entry.partition(" gave up: ")[::2] for entry in entries if entry)
     return {}
 
 

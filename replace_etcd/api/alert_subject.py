@@ -139,7 +139,7 @@ def _subject(user_cluster: str, alert: str, pod: str | None, owner: str, statefu
     """Return the failed pod if the alert names it; otherwise the StatefulSet `owner`, if that is another etcd.
 
     `KubePodNotReady` for `kube-etcd-2` gives that pod. `etcdNoLeader` from `events-etcd-0` gives only `events-etcd`.
-    The default StatefulSet is left out, because workers of earlier releases reject that field.
+    The default StatefulSet is left out, so that the worker's settings choose it.
     """
     if pod and not MEASURED_BY_ETCD.match(alert):
         return Subject(user_cluster, pod)

@@ -98,8 +98,6 @@ async def answer(
         )
     try:
         async with temporal_errors():
-            if question and found.is_running:
-                await _must_be_open(run, question)
             await replacements.answer(run, update, argument, within=timeout, update_id=update_id)
     except replacements.AnswerRejected as error:
         await _record_rejected(services, found, update, argument, str(error))
@@ -146,15 +144,6 @@ async def _requested_by(services: Services, found: FoundRun) -> str | None:
         return found.details.replacement.requested_by
     async with temporal_errors():
         return (await any_id.input_of(services.client, described)).get("requested_by") if described else None
-
-
-async def _must_be_open(run: replacements.Handle, question: str) -> None:
-    """Reject the answer if the run asks another question by now. Workers of earlier releases do not check that."""
-    progress = await replacements.progress(run)
-    if progress is None:
-        raise unavailable("no worker answers for this run, so the answer was not sent")
-    if shown_question.question_id(progress.deadline) != question:
-        raise replacements.AnswerRejected(shown_question.HAS_CHANGED)
 
 
 async def _leave_receipt(

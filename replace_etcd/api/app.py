@@ -19,7 +19,6 @@ from replace_etcd.api import (
 from replace_etcd.api.authentication import is_page
 from replace_etcd.api.middleware import ApiMiddleware
 from replace_etcd.api.problems import Problem, ProblemBody
-from replace_etcd.api.schema_names import released_schemas
 from replace_etcd.api.services import Services
 from replace_etcd.api.sessions import Sessions
 from replace_etcd.api.site import audit_pages, health, home, login, run_pages
@@ -134,7 +133,6 @@ def _describe_problems(app: FastAPI) -> None:
             schemas.pop("HTTPValidationError", None)
             schemas.pop("ValidationError", None)
             schemas |= WEBHOOK_SCHEMAS | {"ProblemBody": ProblemBody.model_json_schema()}
-            schemas |= released_schemas(schemas)
         return app.openapi_schema or original()
 
     app.openapi = openapi  # type: ignore[method-assign]

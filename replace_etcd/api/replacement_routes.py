@@ -98,6 +98,10 @@ START_EXAMPLES = {
         "value": {"user_cluster": "user-cluster-1", "incident": "INC-77", "require_approval": True}
     },
 }
+NOT_HASHED_AT_DEFAULT = frozenset(
+    {"client_secret", "drain", "new_volume", "only_if_failed", "procedure", "source", "stateful_set"}
+)
+"""An idempotency key never expires, and the stored hash of its request lacks these fields at their default."""
 
 
 class StartRequest(ReplacementRequest):
@@ -112,7 +116,8 @@ class StartRequest(ReplacementRequest):
     @property
     def replacement(self) -> ReplacementRequest:
         """The request as the workflow receives it, without the admin cluster."""
-        fields = self.model_dump(exclude={"admin_cluster"}, exclude_unset=True)
+        at_default = NOT_HASHED_AT_DEFAULT - self.model_dump(exclude_defaults=True).keys()
+        fields = self.model_dump(exclude={"admin_cluster", *at_default}, exclude_unset=True)
         return ReplacementRequest.model_validate(fields)
 
 

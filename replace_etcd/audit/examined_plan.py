@@ -6,7 +6,6 @@ from itertools import takewhile
 from replace_etcd.models.audit import AuditEvent, EventKind
 from replace_etcd.models.plan import Plan
 from replace_etcd.models.recovery_steps import TargetUpdated
-from replace_etcd.models.shown import to_show
 
 
 def with_examined_plan(events: Sequence[AuditEvent], final: Plan | None) -> list[AuditEvent]:
@@ -17,9 +16,9 @@ def with_examined_plan(events: Sequence[AuditEvent], final: Plan | None) -> list
     until_approval = takewhile(lambda event: event.kind is not EventKind.APPROVED, events[start:])
     for number, event in enumerate(until_approval, start):
         if event.kind is EventKind.PLANNED:
-            plan, position = to_show(Plan, event.data["plan"]), number
+            plan, position = Plan.model_validate(event.data["plan"]), number
         elif plan and "target" in event.data.get("evidence", {}):
-            plan, position = _after(to_show(TargetUpdated, event.data["evidence"]), plan), number
+            plan, position = _after(TargetUpdated.model_validate(event.data["evidence"]), plan), number
     if plan is None or plan.recovery is None:
         return [*events]
     applied = final.checks if final else []

@@ -149,11 +149,9 @@ class _LazyGroup(PlainGroup):
 
 def _handle_completion_option(option: str) -> None:
     """Handle Typer's completion options for the plugin, because Typer would register a completion for `kubectl`."""
-    if option == "--install-completion":
-        is_clean = kubectl_completion.remove_old_completion()  # it broke `replace-etcd`'s completion, too
-        if invocation.is_kubectl():
-            raise typer.Exit(0 if kubectl_completion.install() and is_clean else 1)
-    elif option == "--show-completion" and invocation.is_kubectl():
+    if option == "--install-completion" and invocation.is_kubectl():
+        raise typer.Exit(0 if kubectl_completion.install() else 1)
+    if option == "--show-completion" and invocation.is_kubectl():
         typer.echo(kubectl_completion.EXPLANATION)
         raise typer.Exit
 

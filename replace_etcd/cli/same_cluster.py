@@ -109,7 +109,5 @@ async def _cluster_of_worker(
             " its API server, and has this version"
         ) from None
     if found.cluster is None:
-        raise _NotCompared(
-            "a worker of release 0.3.0 or older does not identify its cluster; upgrade the worker"
-        )
+        raise _NotCompared("the worker has not identified its cluster")
     return found.cluster

@@ -317,11 +317,6 @@ class EtcdClient:
             tools.asked_apart.add(target.user_cluster)
         return EtcdClient(tools, known, learner_pods=self._learner_pods)
 
-    def prefetched_result(self, pod: str, question: list[str]) -> CommandResult | None:
-        """Return a successful prefetched result without consuming it; None if there is no such result."""
-        answer = self._known.get(pod, {}).get(tuple(question))
-        return answer if isinstance(answer, CommandResult) and answer.exit_code == 0 else None
-
     async def _prefetch_pod(self, place: Place, pod: str, questions: Sequence[list[str]]) -> Known:
         if isinstance(place, ReplacementTarget):
             questions = [question for question in questions if not needs_client_pod(place, question)]

@@ -6,9 +6,8 @@ from typing import Any
 
 from pydantic import Field
 
-from replace_etcd.models import Input
+from replace_etcd.models import Input, Message
 from replace_etcd.models.result import Outcome
-from replace_etcd.models.shown import Shown
 
 
 class EventKind(StrEnum):
@@ -61,7 +60,7 @@ def data_of(answer: Input) -> dict[str, Any]:
     return ({"by": data.pop("approver")} if "approver" in data else {}) | data
 
 
-class AuditEvent(Shown):
+class AuditEvent(Message):
     """One event of one run. Its `key` is unique within the run, so that a duplicate is recognised.
 
     `user_cluster`, `replica`, `incident` and `outcome` are set if they apply to the event, and serve to filter lists.

@@ -1,8 +1,8 @@
 """The channel through which an answer has reached a run. No I/O.
 
-The ID of the update names the channel. Unlike a new field of the argument, workers of earlier releases accept that ID.
-Any client of Temporal can choose such an ID, so the ID proves nothing. An answer that claims the web page or the API is
-recorded as a plain update, unless the API has left a receipt in the audit database (`replace_etcd/audit/receipts.py`).
+The ID of the update names the channel. Any client of Temporal can choose such an ID, so the ID proves nothing. An
+answer that claims the web page or the API is recorded as a plain update, unless the API has left a receipt in the audit
+database (`replace_etcd/audit/receipts.py`).
 """
 
 import re
@@ -52,7 +52,7 @@ def claimed_channel(sent_as: str) -> Channel:
 
 
 def provenance_of(answer: AuditEvent) -> str:
-    """Say how an answer has arrived, and whether its name is verified; empty for releases up to 0.4.0."""
+    """Say how an answer has arrived, and whether its name is verified; empty if the event does not say."""
     if not (channel := answer.data.get(CHANNEL)):
         return ""
     trust = "name verified by a token" if answer.data.get(VERIFIED) else "name only stated"

@@ -4,10 +4,9 @@ from datetime import datetime
 
 from pydantic import Field
 
-from replace_etcd.models import Input
+from replace_etcd.models import Input, Message
 from replace_etcd.models.plan import Check
 from replace_etcd.models.request import Namespace
-from replace_etcd.models.shown import Shown
 from replace_etcd.models.steps import StepResult
 
 WORKFLOW_TYPE = "DiagnoseWorker"
@@ -28,7 +27,7 @@ class DoctorResult(StepResult):
     version: str = ""
 
 
-class DoctorReport(Shown):
+class DoctorReport(Message):
     """The result of `DiagnoseWorker`."""
 
     user_cluster: str | None = None

@@ -11,8 +11,7 @@ class FlagPlace(Message):
     """The place of `--initial-cluster-state` in the pod template, and the text there before and during a replacement.
 
     If a ConfigMap sets the flag, `original` is the name of that ConfigMap and `existing` the name of its edited copy.
-    The key in the ConfigMap then follows the JSON pointer after a `#`. A worker of an earlier release, which would not
-    create the copy, finds nothing at such a pointer and so changes nothing.
+    The key in the ConfigMap then follows the JSON pointer after a `#`.
     """
 
     pointer: str

@@ -4,11 +4,11 @@ from enum import StrEnum, auto
 from typing import Annotated, Any, Self
 
 from pydantic import Field, StringConstraints, model_validator
-from pydantic.json_schema import SkipJsonSchema, WithJsonSchema
+from pydantic.json_schema import WithJsonSchema
 
 from replace_etcd import models
 from replace_etcd.models import Input, Message
-from replace_etcd.models.data_volume import ClaimedVolume, EmptyDir, HostPath, UnknownVolume
+from replace_etcd.models.data_volume import ClaimedVolume, EmptyDir, HostPath
 from replace_etcd.models.healer import Healer
 from replace_etcd.models.internal import Internal
 from replace_etcd.models.kept_data import KeptDirectory
@@ -270,7 +270,7 @@ class RecoveryMember(Message):
     peer_url: str
     """Empty until the examination, if the pod template does not show the URL."""
     client_url: str = ""
-    volume: HostPath | ClaimedVolume | EmptyDir | SkipJsonSchema[UnknownVolume]
+    volume: HostPath | ClaimedVolume | EmptyDir
     data_path: str
     log_path: str = ""
     node: str = ""

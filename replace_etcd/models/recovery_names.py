@@ -3,7 +3,6 @@
 from typing import NamedTuple
 
 from replace_etcd.models.recovery import RecoveryTarget
-from replace_etcd.models.shown import is_known
 
 
 class Names(NamedTuple):
@@ -34,6 +33,5 @@ def names_of(procedure: str) -> Names:
 
 
 def procedure_in(target: RecoveryTarget) -> str:
-    """Return a target's procedure as the audit spells it. The target may be that of a newer release."""
-    name = target.procedure.name if is_known(target.action) else target.action.value
-    return name.lower().replace("_", "-")
+    """Return a target's procedure as the audit spells it."""
+    return target.procedure.name.lower().replace("_", "-")

@@ -83,7 +83,6 @@ ChosenProcedure = Annotated[
     Field(
         description="in-place edits nothing that others own; auto is runbook with an option of the runbook",
         json_schema_extra={"default": "auto"},  # only the preflight tells None from auto
-        exclude_if=lambda name: name is None,  # workers of release 0.3.0 refuse the field
     ),
 ]
 
@@ -101,7 +100,6 @@ DeletesLocalData = Annotated[
     bool | None,
     Field(
         description="for a pod with an emptyDir on a drained node: true evicts it, false refuses; by default it stays",
-        exclude_if=lambda deletes: deletes is None,  # workers up to release 0.9.0 refuse null
     ),
 ]
 
@@ -148,9 +146,7 @@ class ReplacementRequest(WithPdbMode):
         default=None, description="pod of the failed member, for example kube-etcd-1"
     )
     stateful_set: StatefulSetName | None = Field(
-        default=None,
-        description="etcd's StatefulSet, if the namespace has several",
-        exclude_if=lambda name: name is None,  # workers of the first release refuse the field
+        default=None, description="etcd's StatefulSet, if the namespace has several"
     )
     incident: Incident | None = None
     requested_by: FreeText | None = None
@@ -164,7 +160,6 @@ class ReplacementRequest(WithPdbMode):
     drain: DrainMode = Field(
         default=DrainMode.AUTO,
         description="node selects the runbook; with auto, the runbook drains the node only for GKE on-prem",
-        exclude_if=lambda mode: mode is DrainMode.AUTO,  # workers of the first release do not know it
     )
     limits: Limits = Limits()
     delete_emptydir_data: DeletesLocalData = None
@@ -173,22 +168,18 @@ class ReplacementRequest(WithPdbMode):
     new_volume: bool = Field(
         default=False,
         description="move the member to a new volume, and keep the old one; with failed_replica, also a healthy member",
-        exclude_if=lambda wanted: not wanted,  # workers of the first release refuse the field
     )
     only_if_failed: bool = Field(
         default=False,
         description="with new_volume: move only a member that has failed and cannot stay on its volume",
-        exclude_if=lambda wanted: not wanted,  # workers of release 0.4.0 refuse the field
     )
     client_secret: SecretName | None = Field(
         default=None,
         description="Secret with the certificate or password of etcd's root: one that the worker's settings name",
-        exclude_if=lambda name: name is None,  # workers of the first release refuse the field
     )
     source: ReplicaName | None = Field(
         default=None,
         description="a healthy member whose data is right, although the failed member has other data, which is kept",
-        exclude_if=lambda name: name is None,  # workers of release 0.4.0 refuse the field
     )
     take_over: FreeText | None = Field(
         default=None, description="why the record of a run whose Temporal does not answer may be taken over"
@@ -242,5 +233,4 @@ class NodeDown(SignedReason):
     out_of_service: bool = Field(
         default=False,
         description="taint the node as out of service until the pod has started, so that its volume moves at once",
-        exclude_if=lambda wanted: not wanted,  # workers of earlier releases refuse the field
     )

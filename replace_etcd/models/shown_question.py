@@ -1,7 +1,6 @@
 """Binds an answer to the question that a page has shown. No I/O here.
 
-The answer's update ID is `question/DEADLINE/...`, so a run can reject an answer to an earlier question. A new field
-of the argument would be rejected by workers of earlier releases.
+The answer's update ID is `question/DEADLINE/...`, so a run can reject an answer to an earlier question.
 """
 
 from datetime import datetime

@@ -129,5 +129,5 @@ BOOKKEEPING = frozenset(
 
 
 def doing(name: str) -> str:
-    """What the step with this name does. A newer release may have steps that this release has no words for."""
+    """What the step with this name does."""
     return STEP_WORDS.get(name, name.replace("_", " "))

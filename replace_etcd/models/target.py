@@ -13,10 +13,9 @@ from datetime import timedelta
 from typing import Annotated, Any, Self, TypeVar
 
 from pydantic import Field
-from pydantic.json_schema import SkipJsonSchema
 
 from replace_etcd.models import Message
-from replace_etcd.models.data_volume import ClaimedVolume, DataVolume, PodVolume, UnknownVolume
+from replace_etcd.models.data_volume import ClaimedVolume, DataVolume, PodVolume
 from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.procedures import ReplacementProcedure, procedure_for
@@ -121,7 +120,7 @@ class StatefulSetPart(Message):
     claim_uid: str
     claim_is_exclusive: bool = False
     """Whether the claim is ReadWriteOncePod, so that no second Pod can mount it."""
-    pod_volume: IfSet[PodVolume | SkipJsonSchema[UnknownVolume] | None] = None
+    pod_volume: IfSet[PodVolume | None] = None
     """The hostPath or emptyDir that has the data, if no claim has it. Code uses `data_volume` instead."""
 
     @property

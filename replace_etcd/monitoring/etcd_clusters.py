@@ -5,7 +5,6 @@ from collections import Counter
 from temporalio.client import Client
 
 from replace_etcd.etcd.quorum import tolerance
-from replace_etcd.models.shown import is_known
 from replace_etcd.models.survey import ID_PREFIX, Health, Survey, SurveyedEtcd, SurveyRequest
 from replace_etcd.monitoring.gauges import Gauge, Reading
 from replace_etcd.temporal.worker_queries import ask_worker
@@ -57,7 +56,6 @@ def state(etcd: SurveyedEtcd) -> str:
         return NO_QUORUM
     if failed and spare == 0:
         return NO_TOLERANCE
-    is_unknown = health[Health.UNKNOWN] or not all(map(is_known, health))
-    if is_unknown:
+    if health[Health.UNKNOWN]:
         return UNKNOWN
     return DEGRADED if failed or etcd.cause_of_whole else HEALTHY

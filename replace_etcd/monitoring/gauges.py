@@ -1,7 +1,7 @@
 """Serves metrics for Prometheus: the metrics of Temporal's SDK, which times each step, and the worker's own gauges.
 
-The label of each gauge has a fixed set of values, to which only a newer worker's phases and outcomes are added. Each
-reading sets all of them. So the number of series is bounded, and no series keeps the value of a run that has ended.
+The label of each gauge has a fixed set of values, and each reading sets all of them. So the number of series is
+bounded, and no series keeps the value of a run that has ended.
 """
 
 from collections.abc import Mapping
@@ -27,7 +27,6 @@ class Gauge:
     description: str
     label: str = ""
     values: tuple[str, ...] = ("",)
-    """The values of the label that this release knows."""
 
 
 Reading = Mapping[Gauge, Mapping[str, float]]
@@ -60,15 +59,12 @@ class Gauges:
         """Every gauge gets the task queue as a label, which distinguishes the admin clusters."""
         self._meter = meter.with_additional_attributes({"task_queue": task_queue})
         self._created: dict[Gauge, MetricGaugeFloat] = {}
-        self._values: dict[Gauge, set[str]] = {}
 
     def set(self, reading: Reading) -> None:
         """Set each gauge for each value of its label."""
         for gauge, numbers in reading.items():
             if gauge not in self._created:
                 self._created[gauge] = self._meter.create_gauge_float(gauge.name, gauge.description)
-            values = self._values.setdefault(gauge, set(gauge.values))
-            values.update(numbers)
-            for value in values:
+            for value in gauge.values:
                 labels = {gauge.label: value} if gauge.label else None
                 self._created[gauge].set(numbers.get(value, 0.0), labels)

@@ -15,7 +15,6 @@ from replace_etcd.audit.unprotected import CHANGED_NOTHING, Span, without_budget
 from replace_etcd.models import kinds
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.result import Outcome, Progress, Step
-from replace_etcd.models.shown import member_of
 from replace_etcd.monitoring.gauges import Gauge, Reading
 from replace_etcd.temporal import replacements
 from replace_etcd.temporal.any_id import NO_PLAN, literal, of_kinds
@@ -188,7 +187,7 @@ def _run(run: WorkflowExecution, steps: Sequence[Step]) -> Run:
         started_at=run.start_time,
         ended_at=run.close_time,
         phase=attributes.get(PHASE) or Phase.PREFLIGHT,
-        outcome=member_of(Outcome, outcome) if outcome else None,
+        outcome=Outcome(outcome) if outcome else None,
         steps=steps,
         user_cluster=attributes.get(USER_CLUSTER) or "",
     )

@@ -33,7 +33,7 @@ _QUESTIONS = {
 
 
 def question_of(waiting_for: str) -> QuestionWords:
-    """Return the words for a value of `Progress.waiting_for`. A newer worker may send a value that is unknown here."""
+    """Return the words for a value of `Progress.waiting_for`."""
     unknown = QuestionWords(
         f"waits for {waiting_for}", "no longer waits", f"waiting for {waiting_for.replace('_', ' ')}"
     )

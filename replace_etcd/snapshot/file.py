@@ -6,11 +6,8 @@ https://github.com/etcd-io/etcd/blob/release-3.5/etcdutl/snapshot/v3_snapshot.go
 """
 
 import hashlib
-import json
 import re
 import struct
-
-from replace_etcd.models import Message
 
 SECTOR = 512
 DIGEST = hashlib.sha256().digest_size
@@ -29,14 +26,6 @@ def size_of_database(beginning: bytes) -> int:
     # Either of the two pages may be the newer one.
     magic, _, other = _META.unpack_from(beginning[page_size:].ljust(_META.size))
     return int(page_size * max(pages, other if magic == _MAGIC else 0))
-
-
-class SnapshotStatus(Message):
-    """The output of `snapshot status`, which reads every page of the file."""
-
-    hash: int
-    revision: int
-    total_keys: int
 
 
 class TrailingChecksum:
@@ -88,12 +77,6 @@ def free_bytes(df: str) -> int:
     if found is None:
         raise ValueError(f"unexpected output of df -Pk: {df!r}")
     return int(found["free"]) * 1024
-
-
-def parse_snapshot_status(output: str) -> SnapshotStatus:
-    """Read the output of `snapshot status -w json`."""
-    status = json.loads(output)
-    return SnapshotStatus(hash=status["hash"], revision=status["revision"], total_keys=status["totalKey"])
 
 
 def mebibytes(size: int) -> str:

@@ -2,8 +2,6 @@
 
 from dataclasses import dataclass
 
-from pydantic import ValidationError
-
 from replace_etcd.api.services import Services
 from replace_etcd.audit.store import AuditStore, AuditUnavailable
 from replace_etcd.audit.views import Filters, ReplacementView
@@ -55,10 +53,7 @@ def _replacement_of(plan: RunView) -> ReplacementRequest | None:
     asked = {name: value for name, value in plan.request.items() if name != "dry_run"}
     if asked.get("new_volume") and not asked.get("only_if_failed"):
         del shown["failed_replica"]  # with its name, the member would move even if it has recovered
-    try:
-        return ReplacementRequest.model_validate(asked | shown)
-    except ValidationError:  # the plan has an option of a newer release, which this one cannot pass on
-        return None
+    return ReplacementRequest.model_validate(asked | shown)
 
 
 def _repair_after(refused: RunView) -> RecoveryRequest | None:

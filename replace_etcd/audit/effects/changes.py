@@ -25,7 +25,7 @@ class AuditedChanges:
     """The states of each object, from the first to the last."""
     lost: list[str] = field(default_factory=list)
     unknown_steps: list[StepView] = field(default_factory=list)
-    """The steps without known effects: those of a newer release, and a fleet's replicas."""
+    """The steps without known effects, such as a fleet's replicas."""
 
     @property
     def lines(self) -> list[str]:

@@ -13,7 +13,6 @@ from replace_etcd.audit.effects.effect import (
 from replace_etcd.audit.views import NOT_RECORDED, StepView
 from replace_etcd.models.plan import Plan
 from replace_etcd.models.recovery import Action, RecoveryTarget
-from replace_etcd.models.shown import to_show
 
 DATA = "etcd's data"
 
@@ -21,7 +20,7 @@ DATA = "etcd's data"
 def effects_of(step: StepView, plan: Plan, earlier: Sequence[StepView]) -> Effects:
     """Yield what a step does when it succeeds, given the latest target: a step may have updated the plan's."""
     updated = next((each.evidence["target"] for each in reversed(earlier) if "target" in each.evidence), None)
-    if target := plan.recovery and (to_show(RecoveryTarget, updated) if updated else plan.recovery):
+    if target := plan.recovery and (RecoveryTarget.model_validate(updated) if updated else plan.recovery):
         yield from _on_workloads(step, target)
         yield from _on_data(step, target)
         yield from _on_members(step, target, earlier)

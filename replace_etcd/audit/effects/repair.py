@@ -11,7 +11,6 @@ from replace_etcd.audit.views import StepView, snapshot_in
 from replace_etcd.models.in_words import size_in_words
 from replace_etcd.models.recovery import RecoveryTarget
 from replace_etcd.models.repair import Edit, Repair
-from replace_etcd.models.shown import to_show
 
 OWN_STRATEGY = "as its owner has set it"
 OPTION = re.compile(r"--?\w[\w-]*(?==|$)")
@@ -44,7 +43,7 @@ def _on_template(
 
 
 def _edits_in(step: StepView) -> list[Edit]:
-    return [to_show(Edit, edit) for edit in step.evidence.get("edits", [])]
+    return [Edit.model_validate(edit) for edit in step.evidence.get("edits", [])]
 
 
 def _next_edits(repair: Repair, earlier: Sequence[StepView]) -> list[Edit]:

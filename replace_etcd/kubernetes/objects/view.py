@@ -14,8 +14,8 @@ Object = dict[str, Any]
 T = TypeVar("T")
 V = TypeVar("V", bound="View")
 
-# Programs for earlier releases index what the client returns, so a view is a `dict` at run time. mypy does not know
-# that, and so lets our own code neither index a view nor change it.
+# A view is a `dict` at run time, so that it can be sent as JSON. mypy does not know that, and so lets our code neither
+# index a view nor change it.
 if TYPE_CHECKING:
 
     class _Json:

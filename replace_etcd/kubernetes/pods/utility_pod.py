@@ -206,7 +206,7 @@ def common_container_fields(target: Target, settings: Settings) -> Object:
         "imagePullPolicy": "IfNotPresent",  # with the tag `latest`, the default would always need the registry
         "command": ["/bin/sh", "-c", SLEEP_UNTIL_TERM],
         **unused_probes(),
-        "readinessProbe": SHELL_ANSWERS,  # workers of 0.4.0 wait for ContainersReady
+        "readinessProbe": SHELL_ANSWERS,  # so that the Pod becomes Ready
         **({"securityContext": context} if context else {}),
         **({"resources": target.resources} if target.resources else {}),
     }

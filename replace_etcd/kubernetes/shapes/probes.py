@@ -10,7 +10,7 @@ import math
 import re
 from urllib.parse import urlsplit
 
-from replace_etcd.kubernetes.objects import Container, Object, Probe
+from replace_etcd.kubernetes.objects import Container, Probe
 from replace_etcd.kubernetes.shapes.container_options import etcd_options
 
 LIVENESS, READINESS, STARTUP = "livenessProbe", "readinessProbe", "startupProbe"
@@ -69,15 +69,6 @@ def seconds_until_ready(container: Container) -> float:
     """Return after how many seconds each probe that makes the pod Ready has had its turn."""
     probes = filter(None, map(container.probe, BLOCKING))
     return float(sum(probe.initial_delay_seconds + probe.period_seconds for probe in probes))
-
-
-def ignoring_alarm(container: Container, name: str) -> Object:
-    """Return the strategic merge patch after which the probe passes while the database is full."""
-    probe = container.probe(name)
-    if probe.is_http:
-        separator = "&" if "?" in probe.http_path else "?"
-        return {"httpGet": {"path": f"{probe.http_path}{separator}exclude=NOSPACE"}}
-    return {"exec": None, "tcpSocket": {"port": client_port(container)}}
 
 
 def passes_after_start(container: Container, name: str) -> bool:

@@ -13,9 +13,12 @@ from tests.support.releases.names import incompatible
 pytestmark = pytest.mark.tier("ci")
 
 RELEASED = {part: json.loads((SURFACE / f"{part}.json").read_text()) for part in flatten.OF}
-BROKEN_ON_PURPOSE = {
-    "removed or renamed: activities > delete_pod_disruption_budget",
-}
+BROKEN_ON_PURPOSE = (
+    "activities > delete_pod_disruption_budget",
+    "> pins > learner_pod_comes_first",
+    "> pins > member_labels",
+    "> REPLACE_ETCD_API_PAGERDUTY_REPLAY_SECONDS > by default 3600.0",
+)
 """The changelog has the upgrade step for each of these."""
 
 
@@ -30,7 +33,7 @@ def differences(part, described):
 
 @pytest.mark.parametrize("part", flatten.OF)
 def test_nothing_is_removed_and_nothing_more_is_required(part, now):
-    assert [each for each in differences(part, now[part]) if each not in BROKEN_ON_PURPOSE] == []
+    assert [each for each in differences(part, now[part]) if not each.endswith(BROKEN_ON_PURPOSE)] == []
 
 
 def test_a_removed_option_is_named():

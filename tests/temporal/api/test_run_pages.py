@@ -7,7 +7,7 @@ from datetime import UTC, datetime, timedelta
 import httpx
 import pytest
 
-from replace_etcd.api import answer_routes, tokens
+from replace_etcd.api import tokens
 from replace_etcd.api.site import render
 from replace_etcd.models.audit import EventKind
 from replace_etcd.models.cluster_identity import ClusterIdentity
@@ -151,19 +151,7 @@ async def test_other_site_cannot_press_a_button(client, api, script, user_cluste
     assert "frame-ancestors 'none'" in page.response.headers["content-security-policy"]
 
 
-@pytest.mark.parametrize("checked_by", ["the API", "the workflow"])
-async def test_stale_page_does_not_answer_a_newer_question(
-    client, api, script, user_cluster, monkeypatch, checked_by
-):
-    """The API's check serves workers of earlier releases; the workflow's check closes the gap after it."""
-
-    async def nothing(*_):
-        pass
-
-    if checked_by == "the API":
-        monkeypatch.setattr(answer_routes.shown_question, "update_id", lambda _, unique: unique)
-    else:
-        monkeypatch.setattr(answer_routes, "_must_be_open", nothing)
+async def test_stale_page_does_not_answer_a_newer_question(client, api, script, user_cluster):
     script.fail("add_member")
     async with working(client, script):
         path = await started(api, user_cluster, HELD)

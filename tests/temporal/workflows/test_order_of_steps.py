@@ -105,7 +105,6 @@ async def test_drain_mode_defaults_to_the_choice_of_the_preflight(
     scripted.script.answers["preflight"] = PreflightResult(plan=PLAN.model_copy(update={"target": target}))
     await scripted.run()
     assert ("drain_node" in scripted.script.calls) == drains
-    assert "drain" not in scripted.script.inputs["preflight"]  # workers of the first release refuse `auto`
 
 
 async def test_the_failed_replica_may_be_left_out(scripted: ScriptedWorker) -> None:

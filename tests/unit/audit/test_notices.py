@@ -238,24 +238,23 @@ async def test_retry_skips_receivers_that_were_notified(receiver: Receiver) -> N
 async def test_interrupted_attempt_keeps_the_list_of_notified_receivers(receiver: Receiver) -> None:
     receiver.status["/webhook"] = 503
     with pytest.raises(ApplicationError) as caught:
-        await send(Receivers.of(settings(receiver)), notice(), before=["told: slack, pagerduty"])
+        await send(
+            Receivers.of(settings(receiver)), notice(), before=["", [["slack", ""], ["pagerduty", ""]]]
+        )
     beats = [text for text, *_ in caught.value.details_of_heartbeat]  # type: ignore[attr-defined]
     assert list(receiver.came) == ["/webhook"]
     assert set(beats) - {"send_notification"} == {"told: slack, pagerduty"}
     assert beats.count("told: slack, pagerduty") > 1, "before it sends, and after it"
 
 
-@pytest.mark.parametrize("details", [1, 2], ids=["heartbeat of 0.4.0", "current heartbeat"])
 @pytest.mark.parametrize("status", [400, 410])
-async def test_delivery_to_an_unreachable_receiver_is_given_up(
-    receiver: Receiver, status: int, details: int
-) -> None:
+async def test_delivery_to_an_unreachable_receiver_is_given_up(receiver: Receiver, status: int) -> None:
     receiver.status |= {"/slack/T0/secret-path": status, "/webhook": 503}
     with pytest.raises(ApplicationError, match=r"^webhook: HTTP status 503$") as caught:
         await send(Receivers.of(settings(receiver)), notice())
     receiver.status["/webhook"] = 404
     last = caught.value.details_of_heartbeat[-1]  # type: ignore[attr-defined]
-    note = await send(Receivers.of(settings(receiver)), notice(), before=last[:details])
+    note = await send(Receivers.of(settings(receiver)), notice(), before=last)
     assert note.startswith("sent to pagerduty; given up, check the address: ")
     assert note.endswith(f"slack (HTTP status {status}), webhook (HTTP status 404)")
     assert [len(came) for came in receiver.came.values()] == [2, 1, 1]

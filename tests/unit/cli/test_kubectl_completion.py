@@ -1,7 +1,4 @@
-"""The plugin completes through kubectl, and removes the completion that release 0.3.0 wrote.
-
-`completion_0_3_0` has the files of that release's `kubectl replace-etcd --install-completion`, for each shell.
-"""
+"""The plugin completes through kubectl, and changes no shell's files."""
 
 import os
 import subprocess
@@ -17,10 +14,6 @@ from replace_etcd.cli.app import app, kubectl_app
 from replace_etcd.cli.kubectl_completion import COMPLETER, PLUGIN
 
 SCRIPTS = Path(sys.executable).parent
-OLD = {file.stem: file.read_bytes() for file in (Path(__file__).parent / "completion_0_3_0").iterdir()}
-BASH_FILE = ".bash_completions/kubectl replace-etcd.sh"
-PROFILE = ".config/powershell/Microsoft.PowerShell_profile.ps1"
-OWN = b"# caf\xe9\r\nsource <(kubectl completion bash)\n"
 
 
 @pytest.fixture
@@ -30,12 +23,6 @@ def home(tmp_path, monkeypatch):
     for name in ("XDG_CONFIG_HOME", "ZDOTDIR"):
         monkeypatch.delenv(name, raising=False)
     return tmp_path
-
-
-def write(home, files):
-    for name, content in files.items():
-        (home / name).parent.mkdir(parents=True, exist_ok=True)
-        (home / name).write_bytes(content)
 
 
 def files_in(home):
@@ -74,35 +61,6 @@ def test_plugin_writes_and_prints_no_completion_for_kubectl(home):
     assert {line[0] for line in shown.splitlines()} == {"#"}
 
 
-def test_only_the_old_completion_is_removed_for_every_shell(home):
-    kept = {"dotfiles/bashrc": OWN, ".zshrc": b"fpath+=~/.zfunc\n", PROFILE: OWN, ".zfunc/_kubectl": OWN}
-    write(home, kept)
-    write(
-        home,
-        {
-            "dotfiles/bashrc": OWN + f"source '/home/ann/{BASH_FILE}'\n".encode(),
-            ".bash_profile": OLD["bash"] + b"\n" + OWN,  # from --show-completion
-            BASH_FILE: OLD["bash"],
-            ".zfunc/_kubectl replace-etcd": OLD["zsh"],
-            ".config/fish/completions/kubectl replace-etcd.fish": OLD["fish"],
-            PROFILE: OLD["powershell"] + OWN + OLD["powershell"].replace(b"\n", b"\r\n"),
-        },
-    )
-    (home / ".bashrc").symlink_to("dotfiles/bashrc")
-    assert install().exit_code == 0
-    assert files_in(home) == kept | {".bashrc": OWN, ".bash_profile": OWN}
-    assert (home / ".bashrc").is_symlink()
-
-
-def test_edited_lines_are_left_and_still_work_or_are_named(home):
-    guarded = f"if true; then\n  source '{home / BASH_FILE}'\nfi\n".encode()
-    edited = OLD["powershell"].replace(b"MenuComplete", b"Complete")
-    write(home, {".bashrc": guarded, BASH_FILE: OLD["bash"], PROFILE: edited})
-    answer = install()
-    assert files_in(home) == {".bashrc": guarded, BASH_FILE: b"", PROFILE: edited}
-    assert (answer.exit_code, f"{home / PROFILE} still replaces" in answer.stderr) == (1, True)
-
-
 def test_completing_program_is_linked_beside_a_linked_plugin(home, monkeypatch):
     monkeypatch.setenv("PATH", str(home))
     assert f"{COMPLETER} is not on your PATH" in install().stderr
@@ -111,7 +69,6 @@ def test_completing_program_is_linked_beside_a_linked_plugin(home, monkeypatch):
 
 
 def test_replace_etcd_installs_its_own_completion(home):
-    write(home, {BASH_FILE: OLD["bash"]})
     with mock.patch("shellingham.detect_shell", return_value=("bash", "/bin/bash")):
         assert CliRunner().invoke(app, ["--install-completion"]).exit_code == 0
     written = files_in(home)

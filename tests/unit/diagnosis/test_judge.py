@@ -18,6 +18,7 @@ from replace_etcd.diagnosis.judge import diagnose_member
 from replace_etcd.diagnosis.waiting import LASTING_SECONDS, needs_a_person
 from replace_etcd.etcd.etcdctl import Alarm
 from replace_etcd.etcd.histories import Relation
+from replace_etcd.kubernetes.objects import Claim
 from replace_etcd.models.etcd_diagnosis import Cause, Cure
 from replace_etcd.observation.value import Logs, NodeEvidence
 from tests.unit.diagnosis.examples import (
@@ -318,7 +319,7 @@ def test_repair_is_advised_before_a_restore_if_the_pods_only_lack_their_image():
     ids=["start script", "image", "variable"],
 )
 def test_a_hold_halts_rollouts_before_it_advises_an_edit_of_the_template(failing):
-    member = replace(failing, claims=[{"metadata": {}}])
+    member = replace(failing, claims=[Claim({"metadata": {}})])
     etcd = Installed().stateful_set
     remedy = diagnose_member(finding_about(Case(member, NOW)), member, etcd).remedy
     stop, *_, delete = remedy.advice.steps
@@ -329,7 +330,7 @@ def test_a_hold_halts_rollouts_before_it_advises_an_edit_of_the_template(failing
 
 def test_diagnosis_without_a_run_halts_rollouts_before_it_advises_an_edit_of_the_template():
     failing = crashed("ERROR: this member was bootstrapped, but its data is gone\n", 1)
-    remedy = diagnosed(replace(failing, claims=[{"metadata": {}}])).remedy
+    remedy = diagnosed(replace(failing, claims=[Claim({"metadata": {}})])).remedy
     stop, fix, *_, last = remedy.advice.steps
     assert '"OnDelete"' in str(*stop.commands)
     assert "the start script" in fix.text
@@ -347,7 +348,7 @@ def test_rollouts_are_halted_before_the_first_of_several_edits():
 
 
 def test_remedy_of_a_held_replacement_does_not_delete_a_pod_whose_claim_is_terminating():
-    member = silent(pod(BACK_OFF, OOM), claims=[{"metadata": {}}])
+    member = silent(pod(BACK_OFF, OOM), claims=[Claim({"metadata": {}})])
     etcd = Installed(resources={"limits": {"memory": "1Gi"}}).stateful_set
     finding = finding_about(Case(member, NOW))
     assert not any("2Gi" in each for each in diagnose_member(finding, member, etcd).remedy.commands)
@@ -355,7 +356,7 @@ def test_remedy_of_a_held_replacement_does_not_delete_a_pod_whose_claim_is_termi
     edit, delete = remedy_to_change(etcd, change, member).commands
     assert ('"OnDelete"' in edit, '"value":"2Gi"' in edit) == (True, True)
     assert delete == "kubectl -n tenant delete pod etcd-1"
-    terminating = replace(member, claims=[{"metadata": {"deletionTimestamp": "now"}}])
+    terminating = replace(member, claims=[Claim({"metadata": {"deletionTimestamp": "now"}})])
     assert remedy_to_change(etcd, change, terminating).commands == [edit]
 
 

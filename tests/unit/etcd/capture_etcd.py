@@ -39,14 +39,6 @@ class Capture:
         """Run `etcdctl`, and store its output under `name`."""
         self._keep(name, self.run(*words, port=port, seconds=seconds))
 
-    def keep_snapshot(self) -> None:
-        """Store the output of `snapshot status`: 3.6 has it only in etcdutl, and 3.4 has no etcdutl."""
-        file = str(self.directory / "snapshot.db")
-        self.run("snapshot", "save", file)
-        tool = self.binaries / "etcdutl"
-        tool = tool if tool.exists() else self.binaries / "etcdctl"
-        self._keep("snapshot status", self._run(tool, "snapshot", "status", file, *JSON))
-
     @contextmanager
     def member(self, name: str, client: int, peer: int, state: str, others: str = "") -> Iterator[None]:
         """Run a member for the duration of the block."""
@@ -125,7 +117,6 @@ def capture(binaries: Path) -> None:
             one.run("put", "key", "x" * (QUOTA // 2))
         one.keep("alarm list", "alarm", "list", *JSON)
         one.keep("alarm disarm", "alarm", "disarm", *JSON)
-        one.keep_snapshot()
         one.keep("user list", "user", "list")
         for words in (
             ("user", "add", "root:root"),

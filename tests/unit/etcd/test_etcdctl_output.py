@@ -13,7 +13,6 @@ from replace_etcd.etcd.etcdctl import (
     parse_status,
     version_tuple,
 )
-from replace_etcd.snapshot.file import parse_snapshot_status
 
 OUTPUTS = {
     path.stem: json.loads(path.read_text()) for path in (Path(__file__).parent / "etcd_outputs").iterdir()
@@ -103,13 +102,6 @@ def test_alarms_are_parsed(release: CapturedOutput) -> None:
     (alarm,) = parse_alarms(release.stdout("alarm list"))
     first = next(m for m in parse_members(release.stdout("member list")) if m.name == "first")
     assert (alarm.member_id, alarm.alarm) == (first.id, "NOSPACE")
-
-
-def test_snapshot_status_is_parsed(release: CapturedOutput) -> None:
-    status = parse_snapshot_status(release.stdout("snapshot status"))
-    assert status.revision >= 2
-    assert status.total_keys > 0
-    assert status.hash > 0
 
 
 def test_user_list_shows_whether_etcd_may_be_administered(release: CapturedOutput) -> None:

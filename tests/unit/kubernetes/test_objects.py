@@ -98,7 +98,7 @@ def test_misspelt_field_and_wrong_type_are_not_confirmed():
     assert [*confirmed(Wrong, "V1Pod")] == [fields_of(Wrong)["right"]]
 
 
-def test_no_field_hides_a_method_that_released_programs_call():
+def test_no_field_hides_a_method_of_dict():
     assert {name for view in views_below(View) for name in vars(view) if name[0] != "_"} & {
         *dir(dict)
     } == set()

@@ -2,11 +2,15 @@
 
 import json
 from contextlib import suppress
+from types import SimpleNamespace
 
 import pytest
 from fastapi import FastAPI
+from pydantic import ValidationError
 
+from replace_etcd.api.idempotent_start import key_of
 from replace_etcd.api.replacement_routes import StartRequest, router
+from replace_etcd.api.site.audit_pages import PageQuery
 from replace_etcd.cli.requests import fleet_request_of, request_of
 from replace_etcd.models.failed_replicas import FailedReplicasRequest
 from replace_etcd.models.request import Approval, NodeDown, Procedure, ReplacementRequest
@@ -20,6 +24,35 @@ each_serialiser = pytest.mark.parametrize("serialise", SERIALISERS.values(), ids
 
 def test_requests_updates_and_bodies_are_found():
     assert {ReplacementRequest, FailedReplicasRequest, Approval, NodeDown, StartRequest} <= {*models()}
+
+
+@pytest.mark.parametrize("model", [each for each in models() if each is not PageQuery])
+def test_input_rejects_an_unknown_field(model):
+    """Only the query of a page ignores one, because other tools add parameters to links."""
+    with pytest.raises(ValidationError) as caught:
+        model.model_validate({"unknown": True})
+    assert ("extra_forbidden", ("unknown",)) in [
+        (each["type"], each["loc"]) for each in caught.value.errors()
+    ]
+
+
+@pytest.mark.parametrize(
+    ("fields", "stored"),
+    [
+        ({}, "fafdeb75758f04d55c53cf7a57ccd85f20222ff5e201f1494b6d55eccb29c7fa"),
+        (
+            {"new_volume": True, "procedure": "auto"},
+            "dea17428b4e907d96f4d673c01f3f234fd96488463de83e024e13c181659060a",
+        ),
+    ],
+)
+def test_request_that_spells_out_defaults_matches_the_key_that_0_9_0_has_stored(fields, stored):
+    body = {"user_cluster": "a", "drain": "auto"} | dict.fromkeys(
+        ("client_secret", "procedure", "source", "stateful_set")
+    )
+    body |= dict.fromkeys(("dry_run", "new_volume", "only_if_failed"), False)
+    request = StartRequest.model_validate(body | fields).replacement
+    assert key_of(request, SimpleNamespace(name="ann"), "key").digest == stored
 
 
 @each_model

@@ -17,7 +17,6 @@ from replace_etcd.snapshot import on_worker
 from replace_etcd.snapshot.file import (
     TrailingChecksum,
     free_bytes,
-    parse_snapshot_status,
     size_of_database,
     space_needed,
 )
@@ -91,11 +90,6 @@ def test_the_available_blocks_are_read(df: str, free: int) -> None:
 def test_unexpected_df_output_is_rejected(df: str) -> None:
     with pytest.raises(ValueError, match="unexpected output of df"):
         free_bytes(df)
-
-
-def test_the_status_of_3_5_and_of_3_6_is_read() -> None:
-    status = parse_snapshot_status('{"hash":7,"revision":4,"totalKey":9,"totalSize":20480,"version":"3.6.0"}')
-    assert (status.hash, status.revision, status.total_keys) == (7, 4, 9)
 
 
 def test_needed_space_allows_for_database_growth() -> None:
