@@ -94,10 +94,14 @@ class JanitorActivities(Activities):
             records=records,
             note=f"{counted(len(records), 'record')}",
             admin_cluster=admin_cluster,
-            is_deleted=bool(
-                search.user_cluster and await if_permitted(find_deleted(self._tools, search.user_cluster))
-            ),
+            is_deleted=bool(search.user_cluster and await self._is_deleted(search.user_cluster)),
         )
+
+    async def _is_deleted(self, namespace: str) -> bool:
+        try:
+            return bool(await if_permitted(find_deleted(self._tools, namespace)))
+        except UnknownRecord:  # the record's verdict says so, and its etcd is left alone
+            return False
 
     @step(
         start_to_close_timeout=timedelta(seconds=150),

@@ -18,7 +18,7 @@ from tests.support.doubles.records import record
 from tests.support.scripted.declared import DECLARED
 from tests.unit.survey.admin_cluster import AdminCluster
 from tests.unit.wiring.cases import STEPS
-from tests.unit.wiring.world import World
+from tests.unit.wiring.world import World, answers
 
 CAUSE = f"it has format {FORMAT + 1}, and this release reads up to format {FORMAT}"
 ACTION = "pgrade replace-etcd wherever it runs"
@@ -104,5 +104,8 @@ def test_no_step_changes_anything_beside_a_newer_record(step):
 
 
 def test_janitor_reports_a_newer_record():
-    (found,) = WorldWithNewerRecord().run(USUAL["find_interrupted_replacements"]).result.records
+    refusal = answers(find_deleted=UnknownRecord("a newer format"))
+    result = WorldWithNewerRecord().run(USUAL["find_interrupted_replacements"], refusal).result
+    (found,) = result.records
+    assert not result.is_deleted
     assert (found.verdict, CAUSE in found.reason, ACTION in found.reason) == ("unreadable", True, True)
