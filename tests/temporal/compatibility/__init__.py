@@ -1,1 +1,0 @@
-"""Released names and values of a newer release, in running workflows."""
