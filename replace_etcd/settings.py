@@ -259,9 +259,7 @@ class Settings(BaseSettings):
         pattern=r":\d+$",
         description="IP:PORT at which the worker serves /metrics for Prometheus; by default it does not",
     )
-    compress_history: bool = Field(
-        default=False, description="compress the inputs and results of steps; release 0.1.0 cannot read them"
-    )
+    compress_history: bool = Field(default=False, description="compress the inputs and results of steps")
     traces: bool = Field(
         default=False, description="send traces to the collector that OTEL_EXPORTER_OTLP_ENDPOINT names"
     )

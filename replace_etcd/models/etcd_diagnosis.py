@@ -30,7 +30,7 @@ class Cure(StrEnum):
 
 
 class Cause(StrEnum):
-    """The kind of a member's failure. Earlier releases know no further values; `diagnosis/causes/` has the details."""
+    """The kind of a member's failure. `diagnosis/causes/` has the details."""
 
     DAMAGED_DATA = "damaged_data"
     LOST_DATA = "lost_data"
@@ -252,7 +252,6 @@ class EtcdDiagnosis(Message):
     """The remedy, if the cure is not a replacement."""
     cluster_cause: IfSet[ClusterCause | None] = Field(default=None, alias="problem")
     root_cause: IfSet[RootCause | None] = None
-    """A field of its own, because earlier releases do not know further values of `cluster_cause`."""
     doubts: IfSet[list[Doubt]] = []
     next: IfSet[NextAction | None] = None
     """None in a diagnosis of release 0.3.0 or older."""

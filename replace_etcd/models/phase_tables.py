@@ -191,7 +191,7 @@ WITHOUT_RESTORE |= dict.fromkeys(
         meanings={**RESTORE.meanings, Phase.STOPPING: _REPAIRING},
     ),
 )
-"""A repair uses the phase `STOPPING`, because earlier releases could not read a new phase in the record."""
+"""A repair runs in the phase `STOPPING`, as the contract says."""
 _ADDING = Meaning(
     "adds the members that have left, as learners",
     _reversible("the voters run; the other pods may be kept stopped, and updateStrategy may be OnDelete"),
