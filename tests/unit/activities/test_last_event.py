@@ -13,7 +13,8 @@ from tests.unit.wiring import world
 from tests.unit.wiring.cases import STEPS
 from tests.unit.wiring.in_memory_temporal import Fails, Run, meanwhile, person, request, results
 from tests.unit.wiring.runs import Case
-from tests.unit.wiring.situations.recovery import DIAGNOSIS
+from tests.unit.wiring.situations.cluster import HEALTHY
+from tests.unit.wiring.situations.recovery import DIAGNOSIS, HELD_BACK
 from tests.unit.wiring.situations.recovery_runs import recovery
 from tests.unit.wiring.situations.replacement_runs import in_place, replacement
 
@@ -35,7 +36,10 @@ UNCURED = QuorumReached(
         ((recovery(Procedure.RESTORE), person("nothing")), Outcome.DECLINED),
         ((recovery(Procedure.RESTORE), meanwhile(examine_data=Fails())), Outcome.REFUSED),
         ((recovery(Procedure.RESTORE), meanwhile(stop_clients="abort")), Outcome.CANCELLED),
-        ((recovery(Procedure.START_PODS), results(start_held_back_pods=UNCURED)), Outcome.LEFT_INCOMPLETE),
+        (
+            (recovery(Procedure.START_PODS, held_back=HELD_BACK), results(start_held_back_pods=UNCURED)),
+            Outcome.LEFT_INCOMPLETE,
+        ),
     ],
 )
 def test_last_event_has_the_outcome_of_the_result(given, outcome):
@@ -56,6 +60,7 @@ def test_last_event_has_the_outcome_of_the_result(given, outcome):
         next(case for case in STEPS if str(case) == f"{step}: as usual"),
         world.fence(phase=input.fence.phase),
         world.inputs(**input.model_dump(exclude={"target", "fence"})),
+        world.answers(observe_outcome=HEALTHY),
         world.answers(send_event=lambda _world, _tools, _record, ended=None: sent.append(ended)),
     )
     assert (done.error, sent[-1]) == (None, outcome)
