@@ -19,7 +19,7 @@ from replace_etcd.kubernetes.cluster import CONFIG_MAP, NODE, PDB
 from replace_etcd.kubernetes.edits.disruption_budget import backup_of, with_existing_owners
 from replace_etcd.kubernetes.objects import ConfigMap, DisruptionBudget
 from replace_etcd.models import changed
-from replace_etcd.models.ending import Quotation, excerpt_of, reason_fields
+from replace_etcd.models.ending import reason_from
 from replace_etcd.models.errors import ClusterError, Conflict, Forbidden, LockLost, UnknownRecord, Unreachable
 from replace_etcd.models.failure import Failure, as_line
 from replace_etcd.models.in_words import counted
@@ -34,6 +34,7 @@ from replace_etcd.models.janitor import (
     TakeOverInput,
 )
 from replace_etcd.models.phase import IRREVERSIBLE, Phase
+from replace_etcd.models.reason import introduced_by
 from replace_etcd.models.record import Record
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.result import Outcome
@@ -162,8 +163,7 @@ class JanitorActivities(Activities):
             target=target,
             furthest=record.furthest,
             previous_run_ids=record.previous_run_ids,
-            note=str(state or ""),
-            excerpt=excerpt_of(state or ""),
+            note=reason_from(state or ""),
             failure=state,
         )
 
@@ -269,7 +269,7 @@ class JanitorActivities(Activities):
         if record.taken_by_hand:
             return _found(user_cluster, record, JanitorAction.BY_HAND, f"by {record.taken_by_hand}")
         if record.outcome is not None:
-            return _found(user_cluster, record, JanitorAction.CONCLUDED, record.quoted_reason)
+            return _found(user_cluster, record, JanitorAction.CONCLUDED, record.reason)
         chain = await self._run_state(record)
         owner = f"held by {record.held_by} in local mode" if record.held_by else ""
         idle = now_of(self._tools.cluster) - record.updated_at
@@ -279,7 +279,7 @@ class JanitorActivities(Activities):
                 f" for {idle.total_seconds() / 60:.0f} minutes; its run is {chain.value}{owner and f', and {owner}'}"
             )
             return _found(user_cluster, record, JanitorAction.STUCK, why)
-        return _found(user_cluster, record, VERDICTS[chain], owner, record.quoted_reason)
+        return _found(user_cluster, record, VERDICTS[chain], owner, record.reason)
 
     async def _run_state(self, record: Record) -> Chain:
         """Return the state of the record's run. A run with this janitor's own workflow id counts as closed.
@@ -324,9 +324,9 @@ class JanitorActivities(Activities):
         identity = self._tools.temporal
         fence = input.fence
         taken = f"taken over by hand: {input.by_hand}" if input.by_hand else ""
-        reason = record.quoted_reason
+        reason = record.reason
         if taken:
-            reason = reason.after(f"{taken}; before that: ") if record.reason else Quotation.of(taken)
+            reason = introduced_by(f"{taken}; before that: ", reason) if reason else taken
         return changed(
             record,
             temporal_cluster_id=identity.cluster_id,
@@ -343,7 +343,7 @@ class JanitorActivities(Activities):
             previous_run_ids=[*record.previous_run_ids, record.first_run_id],
             interrupted_workflow_id=record.interrupted_workflow_id or record.workflow_id,
             interrupted_run_id=record.interrupted_run_id or record.run_id,
-            **reason_fields(reason),
+            reason=reason,
         )
 
 
@@ -353,7 +353,7 @@ def _target_of(record: Record) -> ReplacementTarget:
     return record.target
 
 
-def _found(user_cluster: str, record: Record, verdict: JanitorAction, *reason: str | Quotation) -> Restored:
+def _found(user_cluster: str, record: Record, verdict: JanitorAction, *reason: str) -> Restored:
     fields = record.model_dump(include={"replica", "first_run_id", "phase", "furthest", "updated_at"})
     return Restored(
         user_cluster=user_cluster,
@@ -361,6 +361,6 @@ def _found(user_cluster: str, record: Record, verdict: JanitorAction, *reason: s
         workflow_id=record.interrupted_workflow_id or record.workflow_id,
         run_id=record.interrupted_run_id or record.run_id,
         action=record.action,
-        **reason_fields(*reason),
+        reason=reason_from(*reason),
         **fields,
     )

@@ -68,7 +68,7 @@ class RecordActivities(Activities):
         """
         etcd = await self._survivors.health_now(input.target)
         await _close(self._tools, input, input.outcome)
-        return StepResult(note=input.reason, excerpt=input.excerpt, etcd=etcd)
+        return StepResult(note=input.reason, etcd=etcd)
 
     @step(
         "delete the record of {target.user_cluster}",
@@ -130,10 +130,9 @@ class RecoveryRecordActivities(RecoveryActivities):
             await _close(self._tools, input, input.outcome)
         else:
             async with fenced(self._tools, input) as attempt:
-                await attempt.write_down(reason=input.reason, excerpt=input.excerpt)
+                await attempt.write_down(reason=input.reason)
         return StepResult(
             note=input.reason,
-            excerpt=input.excerpt,
             etcd=await self._survivors.health_now(input.target),
         )
 
@@ -197,7 +196,6 @@ async def _close(tools: Toolbox, input: ClosingInput | ReasonInput, outcome: Out
             record,
             outcome=outcome,
             reason=input.reason,
-            excerpt=input.excerpt,
             until=now,
             updated_at=now,
         )

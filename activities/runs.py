@@ -14,7 +14,6 @@ from temporalio.exceptions import ApplicationError, ApplicationErrorCategory
 
 from activities import Activities
 from replace_etcd.models import changed, kinds
-from replace_etcd.models.ending import reason_fields
 from replace_etcd.models.errors import NotYet
 from replace_etcd.models.failed_replicas import ReplacementEnded, RunningQuery, RunningReplacements
 from replace_etcd.models.record import Record
@@ -154,5 +153,5 @@ class ReplacementRunActivities:
         # An outcome that only a newer release knows counts as the worst outcome.
         outcome = ending.result.outcome_to_act_on if ending.result else ending.outcome
         left = ending.result.leftovers if ending.result else []
-        reason = ending.result.quoted_in(ending.reason) if ending.result else ending.reason
-        return ReplacementEnded(outcome=outcome or Outcome.REFUSED, leftovers=left, **reason_fields(reason))
+        reason = ending.result.with_wording(ending.reason) if ending.result else ending.reason
+        return ReplacementEnded(outcome=outcome or Outcome.REFUSED, leftovers=left, reason=reason)

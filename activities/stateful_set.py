@@ -184,7 +184,7 @@ class HoldActivities(Activities):
     async def note_hold(self, input: HoldInput) -> StepResult:
         """Write the reason for the hold into the record. Idempotent: a retry writes the same text."""
         async with fenced(self._tools, input) as attempt:
-            await attempt.write_down(reason=input.reason, excerpt=input.excerpt)
+            await attempt.write_down(reason=input.reason)
         return StepResult(etcd=await self._survivors.health_now(input.target))
 
     @step(

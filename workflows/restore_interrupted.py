@@ -33,7 +33,7 @@ with workflow.unsafe.imports_passed_through():
     from activities.record import RecordActivities as Record
     from activities.whole_etcd import WholeEtcdActivities as WholeEtcd
     from replace_etcd.models import changed, kinds
-    from replace_etcd.models.ending import Statement, reason_fields
+    from replace_etcd.models.ending import Statement, reason_from
     from replace_etcd.models.failure import as_line
     from replace_etcd.models.janitor import (
         ID_PREFIX,
@@ -221,7 +221,7 @@ class RestoreInterruptedReplacement:
             more = await compensations.leave_safe_state(removed=removed)
             statements = [ended, before, *stays, "the next start continues from there", more]
         await steps.run_compensation(
-            Record.close_replacement_record, outcome=Outcome.INTERRUPTED, **reason_fields(*statements)
+            Record.close_replacement_record, outcome=Outcome.INTERRUPTED, reason=reason_from(*statements)
         )
         return statements
 
@@ -243,7 +243,6 @@ class RestoreInterruptedReplacement:
             verdict=verdict,
             outcome=outcome,
             restored=steps.journal.restored,
-            left=[*map(str, steps.journal.leftovers)],
             leftovers=steps.journal.leftovers,
             steps=steps.journal.done,
         )

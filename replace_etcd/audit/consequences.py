@@ -2,7 +2,7 @@
 
 from replace_etcd.audit.effects.changes import changes_in
 from replace_etcd.audit.views import NOT_RECORDED, ReplacementDetails, StepView
-from replace_etcd.models import shown_values
+from replace_etcd.models.account import account_of
 from replace_etcd.models.audit import EventKind
 from replace_etcd.models.kept_data import kept_line
 from replace_etcd.models.result import Outcome
@@ -48,11 +48,11 @@ def leftovers_of(details: ReplacementDetails) -> list[str]:
         ends = (each for each in reversed(details.events) if each.kind is EventKind.INTERRUPTED)
         found = next((each.data.get("found") for each in ends), None)
         return [*(found.get("left", []) if found else [NOT_RECORDED]), *copy] or [NOTHING]
-    left = [each.description for each in shown_values.left_by(result)]
+    left = [each.description for each in result.leftovers]
     at_end = [f"etcd at the end: {result.etcd}"] if result.etcd else []
     if result.outcome is Outcome.LEFT_INCOMPLETE:
         left.insert(0, "the repair is not finished")
-    if remedy := result.situation and shown_values.account_of(result.situation).remedy:
+    if remedy := result.situation and account_of(result.situation).remedy:
         left += [f"to do: {step.text}" for step in remedy.advice.steps]
     left += [kept_line(result.kept)] if result.kept else []
     return [*at_end, *(left or ["nothing stays behind in the cluster"]), *copy]
@@ -67,6 +67,6 @@ def _may_lack_steps(details: ReplacementDetails) -> bool:
 def _in_words(step: StepView) -> str:
     what = step.summary or step.words
     if step.error:
-        return f"{what} (failed: {shown_values.error_of(step)})"
-    note = shown_values.note_of(step)
+        return f"{what} (failed: {step.brief_error})"
+    note = step.brief_note
     return what if note in what else f"{what} ({note})"

@@ -21,9 +21,11 @@ from replace_etcd.audit.examined_plan import with_examined_plan
 from replace_etcd.models import kinds
 from replace_etcd.models.audit import KIND_OF_UPDATE, AuditEvent, EventKind
 from replace_etcd.models.plan import Plan
+from replace_etcd.models.reason import REASONS
 from replace_etcd.models.result import Outcome
 from replace_etcd.models.shown import member_of
 from replace_etcd.models.steps import StepResult
+from replace_etcd.stored.twins import without_twins
 from replace_etcd.temporal.encryption import CannotDecrypt, Encryption, decrypt
 
 NOT_STEPS = (
@@ -33,7 +35,7 @@ NOT_STEPS = (
     "stand_guard",
     "check_approval",
 )
-NO_EVIDENCE = {*(field.alias or name for name, field in StepResult.model_fields.items()), "plan"}
+NO_EVIDENCE = {*(field.alias or name for name, field in StepResult.model_fields.items()), REASONS, "plan"}
 
 
 class InvalidHistory(Exception):
@@ -140,7 +142,7 @@ class _HistoryReader:
             case "started":
                 self._started[said.scheduled_event_id] = event
             case "completed":
-                result = _decoded(said.result.payloads) or {}
+                result = without_twins(_decoded(said.result.payloads) or {})
                 yield from self._step(event, said.scheduled_event_id, result, "")
                 if isinstance(result, dict) and (plan := result.get("plan")):
                     self._replica = (plan.get("pins") or {}).get("replica") or self._replica
@@ -176,7 +178,7 @@ class _HistoryReader:
             attempts=attempts,
             note=result.get("note", ""),
             error=error,
-            **{name: result[name] for name in ("typed_excerpt", "acted_as") if name in result},
+            **{name: result[name] for name in (REASONS, "acted_as") if name in result},
             evidence={key: value for key, value in result.items() if key not in NO_EVIDENCE},
         )
 

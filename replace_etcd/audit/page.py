@@ -15,7 +15,7 @@ from replace_etcd.audit.summary import procedure_of, summary_of
 from replace_etcd.audit.timeline import lasted, timeline_of
 from replace_etcd.audit.views import ReplacementDetails
 from replace_etcd.audit.year import tone_of
-from replace_etcd.models import shown_values
+from replace_etcd.models.account import account_of, account_of_failure, with_new_member
 from replace_etcd.models.advice_text import printable
 from replace_etcd.models.audit import ANSWERS, AuditEvent, EventKind
 from replace_etcd.models.channel import provenance_of
@@ -164,11 +164,9 @@ def environment() -> Environment:
         "doing": doing,
         "printable": printable,
         "prose": _prose,
-        "account": shown_values.account_of,
-        "account_of_failure": shown_values.account_of_failure,
-        "with_new_member": shown_values.with_new_member,
-        "remedy": shown_values.remedy_of,
-        "error": shown_values.error_of,
+        "account": account_of,
+        "account_of_failure": account_of_failure,
+        "with_new_member": with_new_member,
     }
     templates.filters |= filters
     templates.globals |= {"version": __version__, "frame": "base.html", "ours": ours}

@@ -199,7 +199,7 @@ class ReplacementDetails(Message):
     def janitors_failure(self) -> Failure | None:
         """The failure behind the reason of a run that the janitor has ended, if the audit has it."""
         end = _last(self.events, *ENDS)
-        stored = end and end.data.get("found", {}).get("typed_failure")
+        stored = end and end.data.get("found", {}).get("internal:failure")
         with suppress(ValidationError):  # a newer release may have further kinds of command
             return Failure.model_validate(stored) if stored else None
         return None

@@ -22,7 +22,8 @@ from replace_etcd.cli.follow import follow
 from replace_etcd.cli.questions import Answer
 from replace_etcd.cli.render.progress import Narrator, ProgressView
 from replace_etcd.cli.wording import Part, line_of, text_of
-from replace_etcd.models import kinds, shown_values
+from replace_etcd.models import kinds
+from replace_etcd.models.account import account_of_progress
 from replace_etcd.models.channel import Channel
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.phase_tables import Changes, Standing
@@ -297,9 +298,7 @@ class Attendant:
             return False
         is_new = (child.id, progress.waiting_since) not in self._answered | self._unanswered
         if progress.waiting_for and is_new:
-            view.say(
-                f"{child.id} waits for a decision: {shown_values.account_of_progress(progress).what_happened}"
-            )
+            view.say(f"{child.id} waits for a decision: {account_of_progress(progress).what_happened}")
         return await self._handle(child, progress, view)
 
     async def _handle(self, run: Run, progress: Progress, view: ProgressView) -> bool:

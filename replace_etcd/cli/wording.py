@@ -3,7 +3,6 @@
 from collections.abc import Sequence
 
 from replace_etcd.cli import invocation
-from replace_etcd.models import shown_values
 from replace_etcd.models.commands import Command, Spelling
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.remedy import Remedy
@@ -19,8 +18,8 @@ def spelled(remedy: Remedy) -> Remedy:
 
 
 def with_spelled_commands(remedy: Remedy) -> Remedy:
-    """Return the remedy for a program: `commands` in the spelling of this invocation, and the released sentences."""
-    return remedy.model_copy(update={"commands": spelled(remedy).commands})
+    """Return the remedy for a program: `commands` in the spelling of this invocation, and the sentences as they are."""
+    return remedy.with_commands_in(invocation.spelling())
 
 
 def line_of(command: Command) -> str:
@@ -42,8 +41,4 @@ def text_of(words: Words, spelling: Spelling | None = None) -> str:
 
 
 def _in_spelling(remedy: Remedy, spelling: Spelling) -> Remedy:
-    commands = shown_values.commands_of(remedy)
-    lines = [command.line(spelling) for command in commands]
-    return remedy.model_copy(update={"command_values": commands, "commands": lines}).with_quotations_in(
-        spelling
-    )
+    return remedy.with_commands_in(spelling).with_quotations_in(spelling)

@@ -143,7 +143,7 @@ async def why_not_all_can_stop(tools: Toolbox, target: RecoveryTarget, *, has_qu
         return failure
     if not running:
         return None
-    repair = target.repair or Repair(sentence="")
+    repair = target.repair or Repair()
     return await why_successors_cannot_start(
         tools,
         target,

@@ -7,13 +7,23 @@ at its first use, because a command needs only a few of them.
 """
 
 import builtins
-from typing import Any, TypeVar
+from typing import Annotated, Any, TypeVar
 
 from pydantic import BaseModel, ConfigDict, Field
 
 BUILT_AT_ONCE = ConfigDict(defer_build=False)
 """For the parameters of routes: FastAPI suppresses a spurious warning only while it declares a route."""
 Model = TypeVar("Model", bound=BaseModel)
+T = TypeVar("T")
+
+
+def is_empty(value: object) -> bool:
+    """Whether a field that is only written if it is set has to be left out."""
+    return not value
+
+
+IfSet = Annotated[T, Field(exclude_if=is_empty)]
+"""A field that is omitted from the JSON while empty, to keep step inputs small. Never add this to a released field."""
 
 
 def changed(model: Model, /, **fields: object) -> Model:

@@ -6,7 +6,7 @@ Code combines these parts, never rendered sentences, so that every output can pu
 from collections.abc import Callable, Sequence
 from typing import Self
 
-from replace_etcd.models import Message
+from replace_etcd.models import IfSet, Message
 from replace_etcd.models.commands import PLAIN, Command, Spelling
 from replace_etcd.models.in_words import as_sentence, capitalized
 
@@ -27,14 +27,24 @@ def text_of(parts: Parts, spelling: Spelling = PLAIN) -> str:
     return "".join(each if isinstance(each, str) else f"`{each.line(spelling)}`" for each in parts)
 
 
+def with_backticks(parts: Parts) -> Parts:
+    """Return the parts with a backtick on either side of each command."""
+    return [part for each in parts for part in ([each] if isinstance(each, str) else Parts(["`", each, "`"]))]
+
+
+def separated(separator: str, clauses: Sequence[Sequence[Command | str]]) -> Parts:
+    """Return the parts of all clauses, with the separator between two clauses."""
+    return [part for clause in clauses for part in (separator, *clause)][1:]
+
+
 class Instruction(Message):
     """One action. Its words begin with the verb, in lower case, and have no full stop."""
 
     words: Parts
-    commands: list[Command] = []
-    caption: str = ""
+    commands: IfSet[list[Command]] = []
+    caption: IfSet[str] = ""
     """What the commands show, if they only help with the action, such as "to see the pod's Events"."""
-    while_held: Parts = []
+    while_held: IfSet[Parts] = []
     """The words to use instead while the run holds, such as "resolve retry" for "start again"."""
 
     @property
@@ -52,11 +62,11 @@ class Instruction(Message):
 class Advice(Message):
     """What a person can do."""
 
-    why: list[str] = []
+    why: IfSet[list[str]] = []
     """Whole sentences."""
     steps: list[Instruction]
     """The next action, and then the further steps."""
-    otherwise: list[Instruction] = []
+    otherwise: IfSet[list[Instruction]] = []
     """The alternatives. Each begins with its condition, such as "if that does not help", and quotes its command."""
 
     @property

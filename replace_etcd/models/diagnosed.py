@@ -55,11 +55,11 @@ class DiagnosedEtcd(Message):
     diagnosis: EtcdDiagnosis | None = None
     next: Remedy | None = None
     """None if nothing has to be done. A healthy etcd may still need the last step of a remedy."""
-    is_only_counted: Internal[bool] = Field(default=False, alias="typed_is_only_counted")
+    is_only_counted: Internal[bool] = Field(default=False, alias="internal:is_only_counted")
     """Whether this is one of many etcd clusters, and a quick look at it has found nothing to report."""
     cautions: IfSet[list[str]] = []
     """Why etcd would not come back after a restart of all its pods."""
-    brief_cautions: Internal[list[str]] = Field(default=[], alias="typed_brief_cautions")
+    brief_cautions: Internal[list[str]] = Field(default=[], alias="internal:brief_cautions")
     """A short form of `cautions`, which is shown while etcd has a more urgent problem."""
     kept: IfSet[list[KeptData]] = []
     kept_not_listed: IfSet[dict[str, str]] = {}

@@ -2,14 +2,15 @@
 
 from datetime import datetime
 from enum import StrEnum
+from typing import Annotated
 
-from pydantic import Field
+from pydantic import Field, computed_field
 
 from replace_etcd.models import Input, Message
 from replace_etcd.models.cluster_identity import ClusterIdentity
 from replace_etcd.models.failure import Failure
-from replace_etcd.models.internal import Internal
-from replace_etcd.models.remedy import Remedy
+from replace_etcd.models.internal import behind
+from replace_etcd.models.remedy import RemedyBehindText
 from replace_etcd.models.request import Namespace
 from replace_etcd.models.shown import Shown
 from replace_etcd.models.steps import StepResult
@@ -71,16 +72,19 @@ class HostedEtcd(Message):
     evidence: list[str] = []
     """The parts of the manifest by which the product was recognised."""
     join_method: JoinMethod = Field(default=JoinMethod.ADDED, alias="way_back")
-    own_remedy: str = Field(default="", alias="own_way")
-    """The product's own procedure for replacing a member; empty if replace-etcd can be used."""
-    own_detailed_remedy: Internal[Remedy | None] = Field(default=None, alias="typed_own_remedy")
-    """The value from which `own_remedy` was rendered."""
+    own_detailed_remedy: Annotated[RemedyBehindText, behind("own_detailed_remedy", "own_way")] = None
     is_reconciled: bool = False
     """Whether a controller reverts every change of the StatefulSet and its PodDisruptionBudget."""
     why_not: str = ""
     """Why replace-etcd cannot replace a member of this etcd; empty if no obstacle was found."""
     provided_that: str = ""
     """A condition of a replacement that the manifest cannot show; empty if there is none."""
+
+    @computed_field(alias="own_way")  # type: ignore[prop-decorator]
+    @property
+    def own_remedy(self) -> str:
+        """The product's own procedure for replacing a member; empty if replace-etcd can be used."""
+        return str(self.own_detailed_remedy or "")
 
     @property
     def joins_by_itself(self) -> bool:

@@ -11,12 +11,13 @@ from pydantic import ConfigDict, Field
 
 from replace_etcd.models import Message
 from replace_etcd.models.cluster_identity import ClusterIdentity
-from replace_etcd.models.ending import Quotation, Restoration, Statement, excerpt_of, in_short, reason_from
+from replace_etcd.models.ending import Restoration, Statement, in_short, reason_from
 from replace_etcd.models.failure import Failure, as_line
 from replace_etcd.models.free_volumes import VolumeDemand
 from replace_etcd.models.in_words import counted
-from replace_etcd.models.internal import Excerpt, Internal
+from replace_etcd.models.internal import Internal
 from replace_etcd.models.notice import WaitReason
+from replace_etcd.models.reason import WithReasons, Worded, introduced_by, truncated, wording_of
 from replace_etcd.models.request import (
     Approval,
     ChosenProcedure,
@@ -101,7 +102,7 @@ class Stage(StrEnum):
     ENDED = "ended"
 
 
-class FailedReplica(Message):
+class FailedReplica(WithReasons):
     """The failed replica of one user cluster, and the state of its replacement."""
 
     model_config = ConfigDict(frozen=False)
@@ -112,10 +113,8 @@ class FailedReplica(Message):
     node: str = ""
     stage: Stage = Stage.FOUND
     outcome: Outcome | None = None
-    reason: str = ""
-    excerpt: Internal[Excerpt | None] = Field(default=None, alias="typed_excerpt")
-    """The excerpt of `reason`. A row has no room for the statements themselves."""
-    good_news: Internal[str] = Field(default="", alias="typed_news")
+    reason: Worded = ""
+    good_news: Internal[str] = Field(default="", alias="internal:good_news")
     """The message for people if the member has recovered."""
     workflow_id: str = ""
     run_id: str = ""
@@ -138,47 +137,41 @@ class FailedReplica(Message):
         """The outcome of the replacement, or its stage if it has no outcome."""
         return (self.outcome or self.stage).value
 
-    def end(self, outcome: Outcome, reason: Statement | Quotation, at: datetime) -> None:
+    def end(self, outcome: Outcome, reason: Statement, at: datetime) -> None:
         """Record the outcome of the replacement."""
         self.stage, self.outcome, self.ended_at = Stage.ENDED, outcome, at
         self.explain(reason)
 
-    def recover(self, reason: Statement | Quotation, at: datetime, left: Sequence[Failure] = ()) -> None:
+    def recover(self, reason: Statement, at: datetime, left: Sequence[Failure] = ()) -> None:
         """Record that the member serves again without a replacement, and the changes that a rollback has `left`."""
         self.stage = Stage.RECOVERED
         self.outcome = None
         self.ended_at = at
         self.explain(reason)
         news = f"{self.replica or 'the member'} has recovered, and needs no replacement"
-        self.good_news = _truncated(as_line(news, in_short(Restoration(ROLLED_BACK, left)) if left else ""))
+        stays = in_short(Restoration(ROLLED_BACK, left)) if left else ""
+        self.good_news = truncated(as_line(news, stays), LONGEST_REASON)
 
-    def explain(self, reason: Statement | Quotation = "", *more: Statement) -> None:
+    def explain(self, reason: Statement = "", *more: Statement) -> None:
         """Store the reason, truncated to `LONGEST_REASON` characters."""
-        self.reason = _truncated(reason_from(reason, *more))
-        self.excerpt = excerpt_of(reason, *more) if self.reason else None
+        self.reason = truncated(reason_from(reason, *more), LONGEST_REASON)
 
     def as_step(self) -> Step:
         """Return this replica as a step of the `progress` query, so that `watch` prints a line when it has ended."""
         ended = self.ended_at or LONG_AGO
-        reason = Quotation(self.reason, self.excerpt)
-        error = reason.after(f"{self.state}: ") if self.outcome and self.outcome not in GOOD else None
-        note = reason if self.stage is Stage.RECOVERED else None
-        shown = error or note
+        has_failed = self.outcome and self.outcome not in GOOD
+        error = wording_of(introduced_by(f"{self.state}: ", self.reason)) if has_failed else None
         return Step(
             name=self.user_cluster,
             summary=f"{self.replica}: {self.state}",
             started_at=self.started_at or ended,
             finished_at=ended,
             attempts=1,
-            note=str(note or ""),
-            error=str(error or ""),
-            excerpt=shown.excerpt if shown else None,
+            note=self.reason if self.stage is Stage.RECOVERED else "",
+            failure=Failure(cause=str(error)) if error and error.is_plain else None,
+            replica_error=error if error and not error.is_plain else None,
             good_news=self.good_news,
         )
-
-
-def _truncated(text: str) -> str:
-    return text if len(text) <= LONGEST_REASON else f"{text[:LONGEST_REASON]}…"
 
 
 class Continued(Message):
@@ -243,9 +236,8 @@ class ReplacementEnded(StepResult):
     """How a replacement ended."""
 
     outcome: Outcome
-    reason: str = ""
-    excerpt: Internal[Excerpt | None] = Field(default=None, alias="typed_excerpt")
-    leftovers: Internal[list[Failure]] = Field(default=[], alias="typed_left")
+    reason: Worded = ""
+    leftovers: Internal[list[Failure]] = Field(default=[], alias="internal:leftovers")
 
 
 class ApprovedPlan(Message):
@@ -264,12 +256,12 @@ class ApprovedPlan(Message):
     lost_lease: str | None = None
 
 
-class ReplicaEvent(Message):
+class ReplicaEvent(WithReasons):
     """An event that a replacement reports to `ReplaceFailedReplicas`, which sends one notification for all replicas."""
 
     run_id: str
     event: WaitReason | Outcome
-    reason: str = ""
+    reason: Worded = ""
 
 
 def digest(target: ReplacementTarget) -> str:

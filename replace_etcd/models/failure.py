@@ -5,10 +5,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Annotated
 
-from pydantic import AfterValidator
+from pydantic import AfterValidator, BeforeValidator, Field, computed_field
 
 from replace_etcd.models import Message
-from replace_etcd.models.advice import Instruction
+from replace_etcd.models.advice import Instruction, separated
+from replace_etcd.models.internal import Structure, behind
+from replace_etcd.models.reason import Wording
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.runtime.passwords import without_passwords
 
@@ -39,6 +41,11 @@ class Failure(Message):
         remedies = {str(remedy): remedy for each in failures for remedy in each.remedies}
         return first.model_copy(update={"findings": findings, "remedies": [*remedies.values()]})
 
+    @staticmethod
+    def stating(text: str) -> Failure:
+        """Return the failure of which only a text is known. Each line is a statement."""
+        return Failure.of(*text.splitlines())
+
     def prefixed(self, words: str) -> Failure:
         """Return the failure with these words before its cause, such as what was attempted."""
         return self.model_copy(update={"cause": f"{words}: {self.cause}"})
@@ -62,16 +69,52 @@ class Failure(Message):
         """The statements on one line, without the remedies."""
         return as_line(*self.statements)
 
+    @property
+    def wording(self) -> Wording:
+        """The statements and the remedies, separated by semicolons."""
+        remedies = [each.parts for each in self.remedies if str(each)]
+        return Wording.of(separated("; ", [*([each] for each in self.statements if each), *remedies]))
+
     def __str__(self) -> str:
-        """Return the released form, which is also the message of an error."""
-        return as_line(*self.statements, *self.remedies)
+        """Return the failure as one text, which is also the message of an error."""
+        return str(self.wording)
+
+
+def _from_text(value: object) -> object:
+    return (Failure(cause=value) if value else None) if isinstance(value, str) else value
+
+
+def _is_only_text(failure: Failure | None) -> bool:
+    return failure is None or failure == Failure(cause=failure.cause)
+
+
+FailureBehindText = Structure[
+    Annotated[Failure | None, BeforeValidator(_from_text), Field(exclude_if=_is_only_text)]
+]
+"""The annotation of a failure that its model publishes as one string. That string alone is read as the cause."""
+
+
+class WithLeftovers(Message):
+    """The base of models that list what a step or a run has left in the cluster."""
+
+    leftovers: Annotated[
+        Structure[list[Annotated[Failure, BeforeValidator(_from_text)]]],
+        Field(exclude_if=lambda leftovers: all(map(_is_only_text, leftovers))),
+        behind("leftovers", "left"),
+    ] = []
+
+    @computed_field  # type: ignore[prop-decorator]
+    @property
+    def left(self) -> list[str]:
+        """The changes and objects that remain in the cluster."""
+        return [*map(str, self.leftovers)]
 
 
 def as_one(remedies: Sequence[Remedy]) -> Remedy | None:
     """Return one remedy for display that has the steps of all, in their order; None if there is no remedy."""
     if len(remedies) < 2:
         return next(iter(remedies), None)
-    first, *others = (Remedy.from_advice(each.advice.with_each(_as_shown)) for each in remedies)
+    first, *others = (Remedy(advice=each.advice.with_each(_as_shown)) for each in remedies)
     return first.followed_by(*others)
 
 
@@ -81,5 +124,5 @@ def _as_shown(step: Instruction) -> Instruction:
 
 
 def as_line(*statements: object) -> str:
-    """Render statements as one of the released strings, such as a `reason` or a `note`. Empty ones are left out."""
+    """Join statements with semicolons, such as for a `note`. Empty ones are left out."""
     return "; ".join(filter(None, map(str, statements)))

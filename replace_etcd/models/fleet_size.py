@@ -10,6 +10,7 @@ from typing import TypeVar
 from pydantic_core import to_json
 
 from replace_etcd.models.failed_replicas import LONGEST_REASON, FailedReplica, Stage
+from replace_etcd.models.reason import truncated
 from replace_etcd.models.result import Outcome
 from replace_etcd.models.steps import LONG_AGO
 
@@ -39,7 +40,6 @@ def room_for(row: FailedReplica, workflow_id: str, *, new_volume: bool) -> int:
         "outcome": Outcome.LEFT_INCOMPLETE,
         # JSON needs six bytes for a NUL, and no character needs more.
         "reason": "\0" * SHORTEST_REASON + "…",
-        "excerpt": None,
         "workflow_id": row.workflow_id or workflow_id,
         "run_id": "x" * 36,  # a UUID
         "started_at": moment,
@@ -66,9 +66,7 @@ def fitted(rows: Sequence[FailedReplica], build: Callable[[list[FailedReplica]],
 def _shortened(row: FailedReplica, length: int) -> FailedReplica:
     name_length = max(length, SHORTEST_NAME)
     lengths = {"reason": length, "claim_to_delete": name_length, "volume_to_keep": name_length}
-    texts = {field: (getattr(row, field), most) for field, most in lengths.items()}
-    cut = {field: f"{text[:most]}…" for field, (text, most) in texts.items() if len(text) > most}
-    # The excerpt says where the reason's first command begins. That stays true after a cut, which only removes the end.
-    # The shortest reason has no command left, so its excerpt is dropped, as `room_for` assumes.
-    excerpt = row.excerpt if length > SHORTEST_REASON else None
-    return row.model_copy(update={**cut, "excerpt": excerpt})
+    cut = {field: truncated(getattr(row, field), most) for field, most in lengths.items()}
+    if length == SHORTEST_REASON:  # `room_for` leaves no room for the wording
+        cut["reason"] = str(cut["reason"])
+    return row.model_copy(update=cut)

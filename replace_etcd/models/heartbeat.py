@@ -12,7 +12,7 @@ from pydantic import ValidationError
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.transfer import TransferProgress
 
-KEY = "typed_failure"
+KEY = "failure"
 OF_TRANSFER = "transfer"
 
 

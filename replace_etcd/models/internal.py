@@ -1,64 +1,46 @@
-"""Fields with the structured values from which the released strings are rendered.
+"""Fields that only replace-etcd reads, such as the structure from which a published string is computed.
 
-Temporal and the audit store them, under aliases that begin with `typed_`. They are left out of `--json` and of the HTTP
+Temporal and the audit store them under names that begin with `PREFIX`. They are left out of `--json` and of the HTTP
 API, so that no program comes to depend on them. Only the audit's export as JSON Lines has them, because its hashes have
 to be reproducible.
 """
 
 from typing import Annotated, Any, TypeVar
 
-from pydantic import Field
+from pydantic import AliasChoices, BaseModel, Field, PlainSerializer
 from pydantic.json_schema import SkipJsonSchema
 
+PREFIX = "internal:"
+"""No name of a Kubernetes object, label or annotation has a colon."""
 T = TypeVar("T")
 Internal = Annotated[T, Field(exclude_if=lambda value: not value), SkipJsonSchema()]
-"""The annotation of such a field. Its alias has to be listed in `NAMES`."""
-Excerpt = tuple[int, int]
-"""Two offsets into a released text: the start of its prose, and the start of its first command or else its end.
+"""The annotation of such a field. Its alias is `PREFIX` and its name."""
 
-An output that shortens or wraps the text shows only this range, so it never breaks a command. The offsets are stored
-where the structured values cannot be: a fleet's rows have no room, and every release has to read the record."""
-NAMES = frozenset(
-    {
-        "typed_advice",
-        "typed_afterwards",
-        "typed_alternatives",
-        "typed_brief_cautions",
-        "typed_commands",
-        "typed_departed",
-        "typed_excerpt",
-        "typed_failure",
-        "typed_good_news",
-        "typed_has_ended",
-        "typed_has_unread_list",
-        "typed_news",
-        "typed_hold",
-        "typed_impact",
-        "typed_is_idle",
-        "typed_is_in_doubt",
-        "typed_is_only_counted",
-        "typed_is_rollback",
-        "typed_is_worker",
-        "typed_leaves_changes",
-        "typed_left",
-        "typed_own_remedy",
-        "typed_remedy",
-        "typed_sentence",
-        "typed_state",
-        "typed_statements",
-        "typed_user_cluster",
-        "typed_volume",
-        "typed_words",
-        "typed_workload",
-        "typed_writes",
-    }
-)
+
+def _without_strings(value: Any) -> Any:
+    if isinstance(value, list):
+        return [*map(_without_strings, value)]
+    return (
+        value.model_dump(mode="json", exclude_computed_fields=True) if isinstance(value, BaseModel) else value
+    )
+
+
+Structure = Annotated[T, PlainSerializer(_without_strings), SkipJsonSchema()]
+"""The annotation of a field from which its model computes a string. The value's own strings are not stored."""
+
+
+def behind(name: str, *published: str) -> Any:
+    """Return the names of the field `name`, which is read from its `published` string if a document has only that."""
+    return Field(
+        serialization_alias=PREFIX + name, validation_alias=AliasChoices(PREFIX + name, name, *published)
+    )
 
 
 def without_internal_fields(document: Any) -> Any:
     """Return a JSON document without its internal fields, at any depth."""
     if isinstance(document, dict):
-        return {name: without_internal_fields(value) for name, value in document.items() if name not in NAMES}
+        public = {name: value for name, value in document.items() if not str(name).startswith(PREFIX)}
+        return {name: without_internal_fields(value) for name, value in public.items()}
     if isinstance(document, list):
         return [without_internal_fields(each) for each in document]
     return document

@@ -10,12 +10,13 @@ from typing import Self
 
 from pydantic import Field, model_validator
 
-from replace_etcd.models import Input, Message, Successor
-from replace_etcd.models.ending import Statement, as_failure, reason_fields
-from replace_etcd.models.failure import Failure
-from replace_etcd.models.internal import Excerpt, Internal
+from replace_etcd.models import Input, Message, Successor, changed
+from replace_etcd.models.ending import Statement, as_failure, reason_from
+from replace_etcd.models.failure import Failure, WithLeftovers
+from replace_etcd.models.internal import Internal
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Backup
+from replace_etcd.models.reason import WithReasons, Worded
 from replace_etcd.models.recovery import Action, RecoveryTarget
 from replace_etcd.models.request import FreeText, Namespace
 from replace_etcd.models.result import Outcome, Step
@@ -58,7 +59,7 @@ class JanitorAction(StrEnum):
     LOST = "lost"  # somebody else took over the record during the check
 
 
-class Restored(Message):
+class Restored(WithReasons, WithLeftovers):
     """What the janitor found in one record, and what it did. `outcome` is set if it restored the replacement."""
 
     user_cluster: str
@@ -73,21 +74,16 @@ class Restored(Message):
     outcome: Outcome | None = None
     restored: list[str] = []
     """The changes that the janitor has undone."""
-    left: list[str] = []
-    """The changes that remain in the cluster."""
-    leftovers: Internal[list[Failure]] = Field(default=[], alias="typed_left")
-    """What `left` was rendered from."""
     steps: list[Step] = []
-    reason: str = ""
-    failure: Internal[Failure | None] = Field(default=None, alias="typed_failure")
+    reason: Worded = ""
+    failure: Internal[Failure | None] = Field(default=None, alias="internal:failure")
     """The statements and the remedies of `reason`; None if the reason is only quoted from the record."""
-    excerpt: Internal[Excerpt | None] = Field(default=None, alias="typed_excerpt")
     action: IfSet[Action | None] = None
     """Set only for the record of a recovery, whose `replica` is the name of the StatefulSet."""
 
     def because(self, *statements: Statement) -> Self:
         """Return the record with these statements as its reason."""
-        return self.model_copy(update={**reason_fields(*statements), "failure": as_failure(*statements)})
+        return changed(self, reason=reason_from(*statements), failure=as_failure(*statements))
 
 
 class RestoreResult(Shown):
@@ -137,13 +133,12 @@ class TakenOver(StepResult, Successor):
 
 
 class RecoveryTakenOver(StepResult):
-    """The result of taking over a recovery. After the switch, `note` has etcd's state and the command to continue."""
+    """The result of taking over a recovery. After the switch, `failure` has etcd's state and how to continue."""
 
     target: RecoveryTarget
     furthest: Phase
     previous_run_ids: list[str]
-    failure: Internal[Failure | None] = Field(default=None, alias="typed_failure")
-    """What `note` was rendered from."""
+    failure: Internal[Failure | None] = Field(default=None, alias="internal:failure")
 
 
 class ProtectInput(Message):

@@ -7,11 +7,11 @@ from collections import defaultdict
 from collections.abc import Sequence
 
 from replace_etcd.models import kinds
-from replace_etcd.models.ending import Quotation
 from replace_etcd.models.failed_replicas import FailedReplica, Stage
 from replace_etcd.models.large_database import estimates
 from replace_etcd.models.phase import Phase
-from replace_etcd.models.plan import SNAPSHOT, TEMPLATE_CHANGE, Check, Plan, Verdict, has_passed
+from replace_etcd.models.plan import SNAPSHOT, TEMPLATE_CHANGE, Plan, Verdict, has_passed
+from replace_etcd.models.result import Finding
 from replace_etcd.models.target import ReplacementTarget
 
 MOST_NAMES = 4
@@ -114,25 +114,18 @@ def changes_of_replicas(replicas: Sequence[FailedReplica]) -> list[str]:
     ]
 
 
-def findings_of_replicas(replicas: Sequence[FailedReplica]) -> list[Check]:
-    """Return the warnings and refusals of the replicas' plans; user clusters with the same text share one check."""
-    user_clusters: dict[tuple[Verdict, Quotation], list[str]] = defaultdict(list)
+def findings_of_replicas(replicas: Sequence[FailedReplica]) -> list[Finding]:
+    """Return the warnings and refusals of the replicas' plans; user clusters with the same text share one finding."""
+    user_clusters: dict[tuple[Verdict, str], list[str]] = defaultdict(list)
     for each in replicas:
-        reason = Quotation(each.reason, each.excerpt)
         if each.stage is Stage.ENDED:
-            user_clusters[Verdict.REFUSE, reason].append(each.user_cluster)
+            user_clusters[Verdict.REFUSE, each.reason].append(each.user_cluster)
         elif each.stage is Stage.ALREADY_RUNNING:
-            user_clusters[Verdict.WARN, Quotation.of(LEFT_ALONE)].append(each.user_cluster)
+            user_clusters[Verdict.WARN, LEFT_ALONE].append(each.user_cluster)
         elif each.stage is Stage.PLANNED and each.reason:
-            user_clusters[Verdict.WARN, reason].append(each.user_cluster)
+            user_clusters[Verdict.WARN, each.reason].append(each.user_cluster)
     return [
-        Check(
-            name=", ".join(names),
-            verdict=verdict,
-            evidence=reason.text,
-            excerpt=reason.excerpt,
-            first_user_cluster=names[0],
-        )
+        Finding(name=", ".join(names), verdict=verdict, evidence=reason, first_user_cluster=names[0])
         for (verdict, reason), names in user_clusters.items()
     ]
 

@@ -3,18 +3,19 @@
 from collections.abc import Iterable
 from datetime import datetime
 from enum import StrEnum
-from typing import Any, Generic, NamedTuple, Self, TypeVar
+from typing import Annotated, Any, Generic, NamedTuple, Self, TypeVar
 
-from pydantic import Field
+from pydantic import BeforeValidator, Field, computed_field, model_validator
+from pydantic.json_schema import SkipJsonSchema
 
-from replace_etcd.models import Message, Successor
+from replace_etcd.models import Message, Successor, changed, is_empty
 from replace_etcd.models.cluster_identity import ClusterIdentity
-from replace_etcd.models.etcd_diagnosis import EtcdDiagnosis
+from replace_etcd.models.etcd_diagnosis import Cure, EtcdDiagnosis
 from replace_etcd.models.healer import Healer
-from replace_etcd.models.internal import Excerpt, Internal
+from replace_etcd.models.internal import Internal, behind
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.recovery import RecoveryTarget
-from replace_etcd.models.remedy import Remedy
+from replace_etcd.models.remedy import Parts, Remedy, RemedyBehindText
 from replace_etcd.models.target import IfSet, ReplacementTarget
 
 NOTHING_TO_REPLACE = "nothing is to be replaced: every member answers"
@@ -62,42 +63,65 @@ class Check(Message):
 
     name: str
     verdict: Verdict
-    evidence: str
-    remedy: str = Field(default="", alias="way_out")
-    """The remedy as one text for people, including its commands."""
-    commands: IfSet[list[str]] = []
-    """The commands of the remedy in the order to run them, each a single shell line."""
-    evidence_parts: Internal[list[str]] = Field(default=[], alias="typed_statements")
-    """What `evidence` was rendered from, if that is more than one statement."""
-    detailed_remedy: Internal[Remedy | None] = Field(default=None, alias="typed_remedy")
-    """What `remedy` and `commands` were rendered from. None in a check of a release up to 0.4.0."""
-    excerpt: Internal[Excerpt | None] = Field(default=None, alias="typed_excerpt")
-    """The excerpt of `evidence`, if the check is a fleet's finding and quotes a replica's reason."""
-    is_good_news: Internal[bool] = Field(default=False, alias="typed_good_news")
+    statements: Annotated[
+        SkipJsonSchema[list[str]],
+        BeforeValidator(lambda evidence: [evidence] if isinstance(evidence, str) else evidence),
+        Field(exclude_if=lambda statements: len(statements) < 2),
+        behind("statements", "evidence"),
+    ]
+    detailed_remedy: Annotated[RemedyBehindText, behind("detailed_remedy", "way_out", "remedy")] = None
+    is_good_news: Internal[bool] = Field(default=False, alias="internal:is_good_news")
     """Whether the check refuses only because the member answers."""
-    first_user_cluster: Internal[str] = Field(default="", alias="typed_user_cluster")
-    """If the check is a fleet's finding, whose name lists user clusters: the first of them."""
-    impact: Internal[str] = Field(default="", alias="typed_impact")
+    impact: Internal[str] = Field(default="", alias="internal:impact")
     """The `Impact` that the check is about; empty if the check applies to every procedure."""
 
+    @computed_field  # type: ignore[prop-decorator]
     @property
-    def statements(self) -> list[str]:
-        """The statements of the evidence."""
-        return self.evidence_parts or [self.evidence]
+    def evidence(self) -> str:
+        """The statements as one text."""
+        return "; ".join(self.statements)
+
+    @computed_field(alias="way_out")  # type: ignore[prop-decorator]
+    @property
+    def remedy(self) -> str:
+        """The remedy as one text for people, including its commands."""
+        return "".join(map(str, self.remedy_parts))
+
+    @computed_field(exclude_if=is_empty)  # type: ignore[prop-decorator]
+    @property
+    def commands(self) -> list[str]:
+        """The commands of the remedy in the order to run them, each a single shell line."""
+        return self.detailed_remedy.commands if self.detailed_remedy else []
+
+    @property
+    def remedy_parts(self) -> Parts:
+        """The parts of `remedy`. Good news is a statement, so it begins in lower case."""
+        parts = self.detailed_remedy.parts if self.detailed_remedy else []
+        if self.is_good_news and parts and isinstance(first := parts[0], str):
+            parts[0] = first[:1].lower() + first[1:]
+        return parts
+
+    @model_validator(mode="before")
+    @classmethod
+    def _with_commands(cls, fields: Any) -> Any:
+        """Read a check that has only its strings, as in `--json`. Its `commands` are repeated within `way_out`."""
+        if not isinstance(fields, dict) or "internal:detailed_remedy" in fields or not fields.get("commands"):
+            return fields
+        commands = fields["commands"]
+        sentence, _, afterwards = fields.get("way_out", "").partition(f": {'; '.join(commands)}")
+        strings = {"sentence": sentence, "commands": commands, "afterwards": afterwards.removeprefix("; ")}
+        return fields | {"detailed_remedy": strings}
 
     @classmethod
     def of(cls, name: str, verdict: Verdict, evidence: Evidence, remedy: Remedy | str = "") -> Self:
-        """Return a check, with its released strings rendered from the statements and the remedy."""
+        """Return a check with these statements and this remedy."""
         statements = [evidence] if isinstance(evidence, str) else [each for each in evidence if each]
-        typed = Remedy.of(remedy) if isinstance(remedy, str) else remedy
+        detailed = Remedy.of(remedy) if isinstance(remedy, str) else remedy
         return cls(
             name=name,
             verdict=verdict,
-            evidence="; ".join(statements),
-            remedy=str(typed),
-            commands=typed.commands,
-            evidence_parts=statements if len(statements) > 1 else [],
-            detailed_remedy=typed if str(typed) else None,
+            statements=statements or [""],
+            detailed_remedy=detailed if str(detailed) else None,
         )
 
     @classmethod
@@ -118,10 +142,7 @@ class Check(Message):
     @classmethod
     def needless(cls, name: str, evidence: Evidence, remedy: Remedy | str) -> Self:
         """Return the refusal to replace a member that answers, which is good news."""
-        check = cls.refuse(name, evidence, remedy)
-        # Releases up to 0.4.0 recognise good news by its first words, in lower case.
-        text = check.remedy[:1].lower() + check.remedy[1:]
-        return check.model_copy(update={"is_good_news": True, "remedy": text})
+        return changed(cls.refuse(name, evidence, remedy), is_good_news=True)
 
     @classmethod
     def require(cls, name: str, holds: bool, evidence: Evidence, remedy: Remedy | str) -> Self:
@@ -195,11 +216,11 @@ class DrainedPod(Message):
     uid: str
     evict: bool
     reason: str = ""
-    runs_worker: Internal[bool] = Field(default=False, alias="typed_is_worker")
+    runs_worker: Internal[bool] = Field(default=False, alias="internal:runs_worker")
     """Whether the pod stays only because it runs a worker of replace-etcd."""
-    workload: Internal[str] = Field(default="", alias="typed_workload")
+    workload: Internal[str] = Field(default="", alias="internal:workload")
     """The controller that re-creates the pod under another name, such as `Deployment/web`; empty if there is none."""
-    has_ended: Internal[bool] = Field(default=False, alias="typed_has_ended")
+    has_ended: Internal[bool] = Field(default=False, alias="internal:has_ended")
 
     @property
     def stays_for_data(self) -> bool:
@@ -229,7 +250,7 @@ class Plan(Message):
     """The read-only plan: what will be done to which object, and the result of every check."""
 
     cluster: IfSet[ClusterIdentity | None] = None
-    """The Kubernetes cluster that the plan is for; None in a plan of release 0.3.0 or older."""
+    """The Kubernetes cluster that the plan is for; None if that is not known."""
     diagnosis: IfSet[EtcdDiagnosis | None] = None
     """None if the preflight ended before it could query etcd."""
     checks: list[Check]
@@ -257,6 +278,12 @@ class Plan(Message):
     def refusals(self) -> list[Check]:
         """The checks that refuse."""
         return [check for check in self.checks if check.verdict is Verdict.REFUSE]
+
+    @property
+    def needs_no_replacement(self) -> bool:
+        """Whether the plan is refused only because every member answers."""
+        agrees = self.diagnosis is None or self.diagnosis.cure in (Cure.NONE_NEEDED, Cure.WAIT)
+        return agrees and bool(self.refusals) and all(check.is_good_news for check in self.refusals)
 
     def target_for_steps(self, target: ReplacementTarget) -> ReplacementTarget:
         """Return the target as the steps receive it: with the fields in `for_steps` filled in."""

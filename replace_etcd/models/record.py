@@ -10,10 +10,9 @@ from enum import StrEnum
 from pydantic import Field
 
 from replace_etcd.models import Message, Successor, kinds
-from replace_etcd.models.ending import Quotation
-from replace_etcd.models.internal import Excerpt, Internal
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Backup
+from replace_etcd.models.reason import WithReasons, Worded
 from replace_etcd.models.recovery import Action, RecoveryTarget, Target
 from replace_etcd.models.result import Outcome
 from replace_etcd.models.target import IfSet, ReplacementTarget
@@ -56,7 +55,7 @@ class EvictedPod(Message):
     at: datetime
 
 
-class Record(Successor):
+class Record(Successor, WithReasons):
     """Which run replaces which member, how far it has come, and which attempt may change the cluster."""
 
     temporal_cluster_id: str
@@ -103,8 +102,7 @@ class Record(Successor):
     """`USER@HOST` if the run is in a person's local Temporal, where nobody else can look it up."""
     outcome: Outcome | None = None
     """Set if the run has ended without deleting the record."""
-    reason: str = ""
-    excerpt: Internal[Excerpt | None] = Field(default=None, alias="typed_excerpt")
+    reason: Worded = ""
     by_hand: str = ""
     """The instructions for continuing by hand. Stored under the ConfigMap key `BY_HAND`, not in the JSON."""
     taken_by_hand: str = ""
@@ -124,11 +122,6 @@ class Record(Successor):
     def any_target(self) -> Target | None:
         """The target of the replacement or of the recovery; None if the record lacks both."""
         return self.target or self.recovery
-
-    @property
-    def quoted_reason(self) -> Quotation:
-        """The reason, for a text that repeats it."""
-        return Quotation(self.reason, self.excerpt)
 
     @property
     def action(self) -> Action | None:

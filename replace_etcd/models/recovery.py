@@ -253,7 +253,7 @@ class LostNode(Message):
     name: str
     lease: str = ""
     """When the node last renewed its Lease. A confirmation that the machine is off expires if this changes."""
-    volume: Internal[str] = Field(default="", alias="typed_volume")
+    volume: Internal[str] = Field(default="", alias="internal:volume")
     """The PersistentVolume, if no node can use it and it names no node. `name` is then only a description."""
 
     @classmethod

@@ -1,12 +1,10 @@
 """The inputs and results of the steps of `RecoverEtcd`."""
 
-from pydantic import Field
-
 from replace_etcd.models import Message
 from replace_etcd.models.etcd_diagnosis import Cure, EtcdDiagnosis
 from replace_etcd.models.failure import Failure
-from replace_etcd.models.internal import Excerpt, Internal
 from replace_etcd.models.plan import Check, Member, Resume
+from replace_etcd.models.reason import WithReasons, Worded
 from replace_etcd.models.recovery import RecoveryMember, RecoveryRequest, RecoveryTarget
 from replace_etcd.models.result import Outcome, Snapshot
 from replace_etcd.models.steps import Fence, LeftInPlace, SnapshotToCopy, StepInput, StepResult
@@ -76,11 +74,10 @@ class PlanConfirmed(StepResult):
     served: list[str] = []
 
 
-class ReasonInput(RecoveryInput):
+class ReasonInput(RecoveryInput, WithReasons):
     """The input of the step that writes into the record why the run holds, or why it has ended."""
 
-    reason: str
-    excerpt: Internal[Excerpt | None] = Field(default=None, alias="typed_excerpt")
+    reason: Worded
     outcome: Outcome | None = None
 
 

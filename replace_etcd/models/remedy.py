@@ -1,31 +1,30 @@
 """A remedy as a value, so that each medium can render its parts and its commands, and tests can run the commands."""
 
 from collections.abc import Callable, Sequence
-from itertools import takewhile
-from typing import Any, Self
+from typing import Annotated, Any, Self
 
-from pydantic import Field
+from pydantic import BeforeValidator, Field, computed_field, model_validator
 
-from replace_etcd.models import Message
-from replace_etcd.models.advice import Advice, Instruction, Parts, Sentence, parts_of, text_of
-from replace_etcd.models.commands import PLAIN, Command, ShellLine, Spelling
+from replace_etcd.models import Message, changed, is_empty
+from replace_etcd.models.advice import (
+    Advice,
+    Instruction,
+    Parts,
+    Sentence,
+    parts_of,
+    separated,
+    text_of,
+    with_backticks,
+)
+from replace_etcd.models.commands import Command, ShellLine, Spelling
 from replace_etcd.models.in_words import as_sentence, capitalized
-from replace_etcd.models.internal import Internal
+from replace_etcd.models.internal import Internal, Structure
 
-__all__ = ["RESOLVE_RETRY", "START_AGAIN", "HeldWords", "Parts", "Remedy", "Sentence", "joined"]
+__all__ = ["RESOLVE_RETRY", "START_AGAIN", "Parts", "Remedy", "RemedyBehindText", "Sentence", "joined"]
 
 START_AGAIN = "start again"
 RESOLVE_RETRY = "resolve retry"
 """What a person does instead of `START_AGAIN` while a run is held."""
-
-
-class HeldWords(Message):
-    """The released strings of a remedy for a run that is held, and so is continued instead of started again."""
-
-    sentence: str
-    afterwards: str = ""
-    sentence_with_commands: Internal[Parts] = Field(default=[], alias="typed_sentence")
-    afterwards_with_commands: Internal[Parts] = Field(default=[], alias="typed_afterwards")
 
 
 class Remedy(Message):
@@ -34,18 +33,36 @@ class Remedy(Message):
     Each command is one line for a POSIX shell. No command may restart a survivor.
     """
 
-    sentence: str
-    commands: list[str] = []
-    afterwards: str = ""
-    full_advice: Internal[Advice | None] = Field(default=None, alias="typed_advice")
-    """What the other fields were rendered from. None for a single plain action, and in releases up to 0.7.0."""
-    command_values: Internal[list[Command]] = Field(default=[], alias="typed_commands")
-    """What `commands` was rendered from. Empty in a remedy that a release up to 0.4.0 has stored."""
-    sentence_with_commands: Internal[Parts] = Field(default=[], alias="typed_sentence")
-    """What `sentence` was rendered from, if it quotes a command."""
-    afterwards_with_commands: Internal[Parts] = Field(default=[], alias="typed_afterwards")
-    """What `afterwards` was rendered from, if it quotes a command."""
-    held_words: Internal[HeldWords | None] = Field(default=None, alias="typed_hold")
+    advice: Internal[Advice] = Field(alias="internal:advice")
+
+    @computed_field  # type: ignore[prop-decorator]
+    @property
+    def sentence(self) -> str:
+        """The reasons, and the steps up to the last step with a command."""
+        return text_of(self.sentence_parts)
+
+    @computed_field  # type: ignore[prop-decorator]
+    @property
+    def commands(self) -> list[str]:
+        """The commands of all steps, in their order."""
+        return [*map(str, self.command_values)]
+
+    @computed_field  # type: ignore[prop-decorator]
+    @property
+    def afterwards(self) -> str:
+        """The steps after the last command, and the alternatives."""
+        return text_of(self.afterwards_parts)
+
+    @model_validator(mode="before")
+    @classmethod
+    def _from_strings(cls, fields: Any) -> Any:
+        """Read a remedy that has only its strings, as in `--json`: they become one action and one alternative."""
+        if not isinstance(fields, dict) or "internal:advice" in fields or "sentence" not in fields:
+            return fields
+        commands: list[Command] = [ShellLine(parts=[each]) for each in fields.get("commands", [])]
+        action = Instruction(words=parts_of(fields["sentence"]), commands=commands)
+        rest = parts_of(fields.get("afterwards", ""))
+        return {"advice": Advice(steps=[action], otherwise=[Instruction(words=rest)] if rest else [])}
 
     @classmethod
     def of(
@@ -57,45 +74,12 @@ class Remedy(Message):
     ) -> Self:
         """Return the remedy of one action, worded as `Instruction` says. A command in `action` gets backticks."""
         step = Instruction(words=parts_of(action), commands=[*commands], while_held=parts_of(while_held))
-        return cls.from_advice(Advice(steps=[step])).because(why)
-
-    @classmethod
-    def from_advice(cls, advice: Advice) -> Self:
-        """Return the remedy with its released strings rendered from the advice."""
-        commands = [command for step in advice.steps for command in step.commands]
-        held = advice.with_each(_as_held)
-        action = advice.steps[0]
-        is_one_action = advice == Advice(steps=[Instruction(words=action.words, commands=action.commands)])
-        return cls(
-            commands=[*map(str, commands)],
-            command_values=commands,
-            full_advice=None if is_one_action else advice,
-            held_words=None if held == advice else HeldWords(**_fields(*_released(held))),
-            **_fields(*_released(advice)),
-        )
-
-    @classmethod
-    def from_released(cls, sentence: Sentence, commands: Sequence[Command], afterwards: Sentence) -> Self:
-        """Return a remedy whose parts are not known, because a release up to 0.4.0 has stored only its text."""
-        return cls(
-            commands=[*map(str, commands)], command_values=[*commands], **_fields(sentence, afterwards)
-        )
+        return cls(advice=Advice(steps=[step])).because(why)
 
     @property
-    def advice(self) -> Advice:
-        """The structured form. Without `full_advice`, `sentence` is the action, and `afterwards` an alternative."""
-        if self.full_advice:
-            return self.full_advice
-        held = self.held_words or HeldWords(sentence="")
-        action = Instruction(
-            words=self.sentence_parts,
-            commands=self.command_values or [ShellLine(parts=[each]) for each in self.commands],
-            while_held=parts_of(held.sentence_with_commands or held.sentence),
-        )
-        rest = Instruction(
-            words=self.afterwards_parts, while_held=parts_of(held.afterwards_with_commands or held.afterwards)
-        )
-        return Advice(steps=[action], otherwise=[rest] if self.afterwards else [])
+    def command_values(self) -> list[Command]:
+        """The commands of all steps, in their order."""
+        return [command for step in self.advice.steps for command in step.commands]
 
     @property
     def action(self) -> str:
@@ -103,14 +87,36 @@ class Remedy(Message):
         return self.advice.steps[0].text
 
     @property
+    def _steps_in_sentence(self) -> int:
+        """Programs print all commands between `sentence` and `afterwards`, so the last command divides the steps."""
+        steps = self.advice.steps
+        return max((number for number, step in enumerate(steps, 1) if step.commands), default=len(steps))
+
+    @property
     def sentence_parts(self) -> Parts:
-        """The released sentence, with the commands that it quotes."""
-        return self.sentence_with_commands or [self.sentence]
+        """`sentence`, with the commands that it quotes."""
+        steps = self.advice.steps[: self._steps_in_sentence]
+        sentence = separated(", then ", [step.words for step in steps])
+        if self.advice.why:
+            sentence = [f"{self.advice.reason} ", *_capitalized(sentence)]
+        return [*sentence, f". {capitalized(steps[-1].caption)}"] if steps[-1].caption else sentence
 
     @property
     def afterwards_parts(self) -> Parts:
-        """The released text `afterwards`, with the commands that it quotes."""
-        return self.afterwards_with_commands or [self.afterwards]
+        """`afterwards`, with the commands that it quotes."""
+        steps = self.advice.steps[self._steps_in_sentence :]
+        later = separated(", ", [["then ", *step.words] for step in steps])
+        first, *others = [*filter(None, [later, *(each.words for each in self.advice.otherwise)])] or [[]]
+        return separated(". ", [first, *map(_capitalized, others)])
+
+    @property
+    def parts(self) -> Parts:
+        """The whole remedy as one text: `SENTENCE: COMMAND; COMMAND; AFTERWARDS`."""
+        parts = with_backticks(self.sentence_parts)
+        if commands := self.command_values:
+            parts += [": ", *separated("; ", [[each] for each in commands])]
+        afterwards = with_backticks(self.afterwards_parts)
+        return [*parts, "; ", *afterwards] if afterwards else parts
 
     def because(self, *clauses: str) -> Self:
         """Return the remedy with a sentence for each clause, before its other reasons."""
@@ -159,63 +165,58 @@ class Remedy(Message):
     def with_prose(self, change: Callable[[str], str]) -> Self:
         """Return the remedy with all its prose changed, such as to hide a password."""
 
-        def changed(step: Instruction) -> Instruction:
+        def reworded(step: Instruction) -> Instruction:
             words = [change(each) if isinstance(each, str) else each for each in step.words]
             return step.model_copy(update={"words": words})
 
-        advice = self.advice.with_each(changed)
-        return self.from_advice(advice.model_copy(update={"why": [*map(change, advice.why)]}))
-
-    def with_hold(self, *, sentence: Sentence = "", afterwards: Sentence = "") -> Self:
-        """Return a remedy of a release up to 0.4.0 with other words for a run that is held."""
-        held = HeldWords(**_fields(sentence or self.sentence_parts, afterwards or self.afterwards_parts))
-        return self.model_copy(update={"held_words": held})
+        advice = self.advice.with_each(reworded)
+        return type(self)(advice=advice.model_copy(update={"why": [*map(change, advice.why)]}))
 
     def while_held(self) -> Self:
         """Return the remedy for a run that is held: no new run can start until that run has ended."""
-        advice = self.full_advice and self.full_advice.with_each(_as_held)
-        return self.model_copy(update={**dict(self.held_words or {}), "full_advice": advice})
+        return self._with_each(lambda step: changed(step, words=step.while_held or step.words))
+
+    def with_commands_in(self, spelling: Spelling) -> Self:
+        """Return the remedy for display, with the commands of its steps in this spelling."""
+        return self._with_each(
+            lambda step: changed(
+                step, commands=[ShellLine(parts=[each.line(spelling)]) for each in step.commands]
+            )
+        )
 
     def with_quotations_in(self, spelling: Spelling) -> Self:
         """Return the remedy for display, with the commands that its sentences quote in this spelling."""
-        advice = self.advice.with_each(
-            lambda step: step.model_copy(update={"words": [text_of(step.words, spelling)]})
-        )
-        fields = _fields(self.sentence_parts, self.afterwards_parts, spelling)
-        return self.model_copy(update={**fields, "full_advice": advice})
+        return self._with_each(lambda step: changed(step, words=parts_of(text_of(step.words, spelling))))
 
     @property
     def has_commands(self) -> bool:
         """Whether the remedy has a command, quoted or not."""
-        return bool(self.commands or self.sentence_with_commands or self.afterwards_with_commands)
-
-    @property
-    def before_commands(self) -> str:
-        """The released text up to its first command, quoted or not; the whole text if it has none."""
-        if self.sentence_with_commands:
-            return _leading_prose(self.sentence_with_commands)
-        if self.commands:
-            return f"{self.sentence}: "
-        if self.afterwards_with_commands:
-            return f"{self.sentence}; {_leading_prose(self.afterwards_with_commands)}"
-        return str(self)
+        return not all(isinstance(each, str) for each in self.parts)
 
     def _with(self, **parts: object) -> Self:
-        return self.from_advice(self.advice.model_copy(update=parts))
+        return type(self)(advice=self.advice.model_copy(update=parts))
+
+    def _with_each(self, change: Callable[[Instruction], Instruction]) -> Self:
+        return type(self)(advice=self.advice.with_each(change))
 
     def __str__(self) -> str:
-        text = f"{self.sentence}: {'; '.join(self.commands)}" if self.commands else self.sentence
-        return f"{text}; {self.afterwards}" if self.afterwards else text
+        return "".join(map(str, self.parts))
+
+
+def _from_text(value: object) -> object:
+    return (Remedy.of(value) if value else None) if isinstance(value, str) else value
+
+
+RemedyBehindText = Structure[
+    Annotated[Remedy | None, BeforeValidator(_from_text), Field(exclude_if=is_empty)]
+]
+"""The annotation of a remedy that its model publishes as one string. That string alone is read as one action."""
 
 
 def joined(remedies: Sequence[Remedy]) -> Remedy:
     """Return one or more remedies as one, in their order."""
     first, *others = remedies
     return first.followed_by(*others) if others else first
-
-
-def _as_held(step: Instruction) -> Instruction:
-    return step.model_copy(update={"words": step.while_held}) if step.while_held else step
 
 
 def _distinct(steps: Sequence[Instruction]) -> list[Instruction]:
@@ -228,40 +229,5 @@ def _distinct(steps: Sequence[Instruction]) -> list[Instruction]:
     return [*by_words.values()]
 
 
-def _released(advice: Advice) -> tuple[Parts, Parts]:
-    """Return the released `sentence` and `afterwards`, between which programs print all commands.
-
-    So `sentence` has the reasons and the steps up to the last one with a command, and `afterwards` has the rest.
-    """
-    with_commands = [number for number, step in enumerate(advice.steps, 1) if step.commands]
-    split = max(with_commands, default=len(advice.steps))
-    sentence = _joined(", then ", [step.words for step in advice.steps[:split]])
-    if advice.why:
-        sentence = [f"{advice.reason} ", *_capitalized(sentence)]
-    if caption := advice.steps[split - 1].caption:
-        sentence.append(f". {capitalized(caption)}")
-    later = _joined(", ", [["then ", *step.words] for step in advice.steps[split:]])
-    first, *others = [*filter(None, [later, *(each.words for each in advice.otherwise)])] or [[]]
-    return sentence, _joined(". ", [first, *map(_capitalized, others)])
-
-
-def _joined(separator: str, clauses: Sequence[Parts]) -> Parts:
-    return [part for clause in clauses for part in (separator, *clause)][1:]
-
-
 def _capitalized(parts: Parts) -> Parts:
     return [capitalized(parts[0]), *parts[1:]] if parts and isinstance(parts[0], str) else parts
-
-
-def _fields(sentence: Sentence, afterwards: Sentence, spelling: Spelling = PLAIN) -> dict[str, Any]:
-    """Return the fields `sentence` and `afterwards`, and for each its parts if it quotes a command."""
-    fields: dict[str, Any] = {}
-    for name, words in (("sentence", sentence), ("afterwards", afterwards)):
-        parts = parts_of(words)
-        fields[name] = text_of(parts, spelling)
-        fields[f"{name}_with_commands"] = [] if all(isinstance(each, str) for each in parts) else parts
-    return fields
-
-
-def _leading_prose(parts: Parts) -> str:
-    return "".join(map(str, takewhile(lambda each: isinstance(each, str), parts)))

@@ -1,12 +1,12 @@
 """What a recovery does to an etcd whose data is sound: free space, change the pod template, and restart members."""
 
-from typing import Any, Self
+from typing import Annotated, Any, Self
 
-from pydantic import Field
+from pydantic import computed_field
 
 from replace_etcd.models import Message, changed
-from replace_etcd.models.internal import Internal
-from replace_etcd.models.remedy import Remedy
+from replace_etcd.models.internal import behind
+from replace_etcd.models.remedy import Remedy, RemedyBehindText
 from replace_etcd.models.target import IfSet
 
 
@@ -59,9 +59,8 @@ class Space(Message):
 class Repair(Message):
     """The changes and the restarts that cure an etcd. `diagnose` and `recover` derive the same value."""
 
-    sentence: str
-    detailed_remedy: Internal[Remedy | None] = Field(default=None, alias="typed_remedy")
-    """What `sentence` was rendered from: the reasons, and a step for each change. None in releases up to 0.7.0."""
+    detailed_remedy: Annotated[RemedyBehindText, behind("detailed_remedy", "sentence")] = None
+    """The reasons, and a step for each change."""
     edits: list[Edit] = []
     """The permanent changes."""
     suspended: list[Edit] = []
@@ -106,16 +105,22 @@ class Repair(Message):
     @classmethod
     def of(cls, remedy: Remedy, **fields: object) -> Self:
         """Return the repair that this remedy describes."""
-        return cls.model_validate({"sentence": remedy.sentence, "detailed_remedy": remedy, **fields})
+        return cls.model_validate({"detailed_remedy": remedy, **fields})
 
     def described_by(self, remedy: Remedy) -> Self:
         """Return the same repair with other words."""
-        return changed(self, sentence=remedy.sentence, detailed_remedy=remedy)
+        return changed(self, detailed_remedy=remedy)
 
     @property
     def remedy(self) -> Remedy:
         """Why the repair is needed, and what it does, without a command."""
-        return self.detailed_remedy or Remedy.of(self.sentence)
+        return self.detailed_remedy or Remedy.of("")
+
+    @computed_field  # type: ignore[prop-decorator]
+    @property
+    def sentence(self) -> str:
+        """The reasons and the changes as one text."""
+        return self.remedy.sentence
 
     @property
     def all_edits(self) -> list[Edit]:

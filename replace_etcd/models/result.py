@@ -2,18 +2,20 @@
 
 from datetime import datetime
 from enum import StrEnum
+from typing import Annotated
 
-from pydantic import Field
+from pydantic import Field, computed_field
 
 from replace_etcd.models import Message
 from replace_etcd.models.cluster_identity import ClusterIdentity
-from replace_etcd.models.ending import Quotation
+from replace_etcd.models.ending import reason_from
 from replace_etcd.models.etcd_diagnosis import EtcdDiagnosis
-from replace_etcd.models.failure import Failure
-from replace_etcd.models.internal import Excerpt, Internal
+from replace_etcd.models.failure import Failure, FailureBehindText, WithLeftovers
+from replace_etcd.models.internal import Internal, behind
 from replace_etcd.models.kept_data import KeptDirectory
 from replace_etcd.models.phase import Phase
-from replace_etcd.models.plan import Check, DrainedPod, Member, Plan
+from replace_etcd.models.plan import Check, DrainedPod, Member, Plan, Verdict
+from replace_etcd.models.reason import Reason, WithReasons, Worded, Wording, abridged
 from replace_etcd.models.shown import Shown, is_known
 from replace_etcd.models.situation import Situation
 from replace_etcd.models.step_words import BOOKKEEPING, doing
@@ -43,7 +45,7 @@ class Snapshot(Message):
     sha256: str
     revision: int
     total_keys: int = 0
-    is_in_doubt: Internal[bool] = Field(default=False, alias="typed_is_in_doubt")
+    is_in_doubt: Internal[bool] = Field(default=False, alias="internal:is_in_doubt")
     """Whether a worker on another host could not find the file."""
 
     @property
@@ -52,7 +54,7 @@ class Snapshot(Message):
         return ", if that file still exists" if self.is_in_doubt else ""
 
 
-class Step(Message):
+class Step(WithReasons):
     """One executed step, as the progress, the result and the audit list it."""
 
     name: str
@@ -60,20 +62,42 @@ class Step(Message):
     started_at: datetime
     finished_at: datetime
     attempts: int
-    note: str = ""
-    error: str = ""
-    failure: Internal[Failure | None] = Field(default=None, alias="typed_failure")
-    """What `error` was rendered from."""
-    excerpt: Internal[Excerpt | None] = Field(default=None, alias="typed_excerpt")
-    """The excerpt of `note`; of `error` if this step stands for a fleet's replica that has failed."""
-    good_news: Internal[str] = Field(default="", alias="typed_news")
+    note: Worded = ""
+    failure: Annotated[FailureBehindText, behind("failure", "error")] = None
+    replica_error: Internal[Wording | None] = Field(default=None, alias="internal:replica_error")
+    """If this step stands for a fleet's replica: its error, of which the fleet has only the shortened text."""
+    good_news: Internal[str] = Field(default="", alias="internal:good_news")
     """The message for people, if this step stands for a fleet's replica whose member has recovered."""
-    what_was_done: Internal[str] = Field(default="", alias="typed_words")
-    """What the step has done. Empty in a step of a release up to 0.4.0, and for a fleet's replica."""
-    is_idle: Internal[bool] = Field(default=False, alias="typed_is_idle")
+    what_was_done: Internal[str] = Field(default="", alias="internal:what_was_done")
+    """What the step has done. Empty for a fleet's replica."""
+    is_idle: Internal[bool] = Field(default=False, alias="internal:is_idle")
     """Whether the step has found nothing to do."""
-    is_rollback: Internal[bool] = Field(default=False, alias="typed_is_rollback")
-    """Whether the step is a compensation that a rollback has run. False in releases up to 0.8.0."""
+    is_rollback: Internal[bool] = Field(default=False, alias="internal:is_rollback")
+    """Whether the step is a compensation that a rollback has run."""
+
+    @computed_field  # type: ignore[prop-decorator]
+    @property
+    def error(self) -> str:
+        """Why the step has failed, with the remedies; empty if it has succeeded."""
+        return str(self.replica_error or self.failure or "")
+
+    @property
+    def brief_error(self) -> str:
+        """`error` without commands, for an output that shortens or wraps text."""
+        if self.replica_error:
+            return abridged(Reason.of(self.replica_error))
+        return self.failure.description if self.failure else ""
+
+    @property
+    def brief_note(self) -> str:
+        """`note` without commands."""
+        return abridged(self.note)
+
+    @property
+    def recovery_news(self) -> str:
+        """A message if the step, or a fleet's replica, has ended because the member answers; otherwise empty."""
+        member = self.failure and self.failure.recovered_member
+        return f"{member} has recovered by itself" if member else self.good_news
 
     @property
     def is_news(self) -> bool:
@@ -84,15 +108,7 @@ class Step(Message):
     @property
     def words(self) -> str:
         """What the step does, for people. In the run of many replicas, a step is named after its namespace."""
-        return self.what_was_done or self._words_up_to_0_4()
-
-    def _words_up_to_0_4(self) -> str:
-        """Return the words for a step without `what_was_done`. Two special cases show only in its note or summary."""
-        usual = doing(self.name)
-        if self.name == "restore_initial_cluster_state" and self.note.rpartition("=")[2] == "new":
-            return f"{usual} to new"
-        is_check = self.name == "hand_over_member" and self.summary.startswith("checking ")
-        return self.summary if is_check else usual
+        return self.what_was_done or doing(self.name)
 
 
 ROLLED_BACK = "the changes of this run are rolled back"
@@ -111,13 +127,13 @@ class EtcdNow(Message):
     """The state of each pod without a healthy voter, such as "does not answer"."""
     missing: IfSet[list[str]] = []
     """The failed pods that ought to serve: they did before a rollback or after a restart, or a recovery needs them."""
-    failure: Internal[Failure | None] = Field(default=None, alias="typed_failure")
+    failure: Internal[Failure | None] = Field(default=None, alias="internal:failure")
     """Why the failed members are down, with the next step of `diagnose`; only from a step that has diagnosed them."""
-    writes: Internal[str] = Field(default="", alias="typed_writes")
-    """Whether etcd takes writes, in the words of `models/writes.py`. Empty in releases up to 0.7.0."""
-    departed: Internal[list[str]] = Field(default=[], alias="typed_departed")
+    writes: Internal[str] = Field(default="", alias="internal:writes")
+    """Whether etcd takes writes, in the words of `models/writes.py`."""
+    departed: Internal[list[str]] = Field(default=[], alias="internal:departed")
     """The pods for which etcd lists no voter."""
-    has_unread_list: Internal[bool] = Field(default=False, alias="typed_has_unread_list")
+    has_unread_list: Internal[bool] = Field(default=False, alias="internal:has_unread_list")
     """Whether the member list could not be read, so that `departed` is not known."""
     data: IfSet[str] = ""
     """`DIFFERENT` or `NOT_COMPARED` if a comparison has not shown equal data. The `healthy` voters then only serve."""
@@ -151,7 +167,7 @@ def achieved_by_rollback(etcd: EtcdNow | None, *, is_anything_left: bool) -> str
     return ROLLED_BACK
 
 
-class ReplacementResult(Shown):
+class ReplacementResult(Shown, WithReasons, WithLeftovers):
     """The result of `ReplaceEtcdReplica`. If the workflow fails, its error has this model as the only detail."""
 
     outcome: Outcome
@@ -159,17 +175,12 @@ class ReplacementResult(Shown):
     replica: str | None = None
     old_member_id: str | None = None
     new_member_id: str | None = None
-    reason: str = ""
-    excerpt: Internal[Excerpt | None] = Field(default=None, alias="typed_excerpt")
+    reason: Worded = ""
     restored: list[str] = []
     """The changes that the run has undone."""
-    left: list[str] = []
-    """The changes and objects that remain in the cluster."""
-    leftovers: Internal[list[Failure]] = Field(default=[], alias="typed_left")
-    """What `left` was rendered from."""
     kept: IfSet[list[KeptDirectory]] = []
     """The data that this run has set aside on the volumes. Nothing has to be done about it."""
-    is_good_news: Internal[bool] = Field(default=False, alias="typed_good_news")
+    is_good_news: Internal[bool] = Field(default=False, alias="internal:is_good_news")
     """Whether the run of many replicas has found none that needs a replacement, and has nothing else to report."""
     cancel_requested: bool = False
     approved_by: str | None = None
@@ -186,13 +197,29 @@ class ReplacementResult(Shown):
         """The outcome on which a worker decides. An unknown outcome of a newer release counts as the worst."""
         return self.outcome if is_known(self.outcome) else Outcome.LEFT_INCOMPLETE
 
-    def quoted_in(self, message: str) -> Quotation:
-        """Return a message that ends with the reason, such as the run's error, with the excerpt shifted to match."""
-        if self.excerpt is None:
-            return Quotation(message, None)
-        start, end = self.excerpt
-        before = len(message) - len(self.reason)
-        return Quotation(message, (0 if before else start, before + end))
+    @property
+    def recovery_news(self) -> str:
+        """A message if the run has ended because no replacement is needed; otherwise empty."""
+        if self.is_good_news:
+            return f"nothing is to be replaced: {self.reason}"
+        if self.outcome is not Outcome.ROLLED_BACK or not self.user_cluster:
+            return ""
+        news = next((step.recovery_news for step in self.steps if step.recovery_news), "")
+        if not news and self.plan and self.plan.needs_no_replacement:
+            news = f"{self.replica or 'the member'} has recovered by itself"
+        restored = (
+            "these changes stay:" if self.left else achieved_by_rollback(self.etcd, is_anything_left=False)
+        )
+        return news and f"{news}, so nothing was replaced; {restored}"
+
+    @property
+    def message(self) -> str:
+        """etcd's health and the reason, as the error of a run that has failed states them."""
+        return reason_from(str(self.etcd or ""), self.reason)
+
+    def with_wording(self, text: str) -> str:
+        """Return the run's own `reason` or `message` if that equals the text, because it knows its commands."""
+        return next((each for each in (self.reason, self.message) if each == text), text)
 
 
 def one_line(reason: str) -> str:
@@ -200,12 +227,26 @@ def one_line(reason: str) -> str:
     return "; ".join(reason.replace(":\n", ": ").splitlines())
 
 
+class Finding(WithReasons):
+    """A warning or a refusal that the plans of a fleet's replicas share. `name` lists their user clusters."""
+
+    name: str
+    verdict: Verdict
+    evidence: Worded
+    first_user_cluster: Internal[str] = Field(default="", alias="internal:first_user_cluster")
+
+    @property
+    def check(self) -> Check:
+        """The finding as a check."""
+        return Check.of(self.name, self.verdict, self.evidence)
+
+
 class Overview(Message):
     """The part of a run's progress that only the command line's text needs. It is no part of `--json` or of the API."""
 
     changes: list[str] = []
     """What the run will do, each a clause that follows "will"."""
-    findings: list[Check] = []
+    findings: list[Finding] = []
     """While the run of many replicas waits for approval: the warnings and refusals of their plans."""
     running: dict[str, str] = {}
     """For the run of many replicas: the run id of each running replacement, by its workflow id."""

@@ -30,15 +30,15 @@ class Situation(Message):
     stays: list[str] = []
     """What the run has undone, and what it leaves in place."""
     remedy: list[Remedy] = []
-    alternatives: Internal[list[str]] = Field(default=[], alias="typed_alternatives")
+    alternatives: Internal[list[str]] = Field(default=[], alias="internal:alternatives")
     """The entries of `remedy` that are alternatives, not further steps. Each begins with its condition."""
-    failure: Internal[Failure | None] = Field(default=None, alias="typed_failure")
-    """What `step` and `cause` were rendered from, without its remedies. None in a situation of release 0.4.0."""
-    state_lines: Internal[list[str]] = Field(default=[], alias="typed_state")
+    failure: Internal[Failure | None] = Field(default=None, alias="internal:failure")
+    """What `step` and `cause` were rendered from, without its remedies. None if only those strings are known."""
+    state_lines: Internal[list[str]] = Field(default=[], alias="internal:state_lines")
     """If `state` is a diagnosis, its lines: each cause, followed by its evidence."""
-    writes: Internal[str] = Field(default="", alias="typed_writes")
+    writes: Internal[str] = Field(default="", alias="internal:writes")
     """Whether etcd took writes at `seen_at`, if a step has looked."""
-    leaves_changes: Internal[bool] = Field(default=False, alias="typed_leaves_changes")
+    leaves_changes: Internal[bool] = Field(default=False, alias="internal:leaves_changes")
     """Whether the run has made a change that its rollback has not taken back."""
 
     @classmethod

@@ -8,13 +8,14 @@ from pydantic import Field
 
 from replace_etcd.models import Message, Successor
 from replace_etcd.models.audit import AuditEvent
-from replace_etcd.models.ending import excerpt_of, reason_from
-from replace_etcd.models.failure import Failure
-from replace_etcd.models.internal import Excerpt, Internal
+from replace_etcd.models.ending import reason_from
+from replace_etcd.models.failure import Failure, WithLeftovers
+from replace_etcd.models.internal import Internal
 from replace_etcd.models.kept_data import KeptDirectory
 from replace_etcd.models.notice import Notice
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Backup, Check, DrainedPod, Member, Plan
+from replace_etcd.models.reason import WithReasons, Worded
 from replace_etcd.models.result import EtcdNow, Outcome, Snapshot
 from replace_etcd.models.target import IfSet, ReplacementTarget
 
@@ -197,11 +198,10 @@ class NodeDownInput(StepInput):
     reason: str
 
 
-class HoldInput(StepInput):
+class HoldInput(StepInput, WithReasons):
     """The input of the step that writes the reason for a hold into the record."""
 
-    reason: str
-    excerpt: Internal[Excerpt | None] = Field(default=None, alias="typed_excerpt")
+    reason: Worded
 
 
 class RunReference(Message):
@@ -211,18 +211,16 @@ class RunReference(Message):
     run_id: str
 
 
-class StepResult(Message):
+class StepResult(WithReasons):
     """The result of every step: its times, its attempts, and a note."""
 
     started_at: datetime = LONG_AGO
     finished_at: datetime = LONG_AGO
     attempts: int = 1
-    note: str = ""
-    excerpt: Internal[Excerpt | None] = Field(default=None, alias="typed_excerpt")
-    """The excerpt of `note`. A step sets it only for a note with a command; `@step` sets it for any other note."""
-    what_was_done: Internal[str] = Field(default="", alias="typed_words")
+    note: Worded = ""
+    what_was_done: Internal[str] = Field(default="", alias="internal:what_was_done")
     """What the step has done, if that is more exact than its entry in `STEP_WORDS`."""
-    is_idle: Internal[bool] = Field(default=False, alias="typed_is_idle")
+    is_idle: Internal[bool] = Field(default=False, alias="internal:is_idle")
     """Whether the step has found nothing to do, and has nothing to report."""
     etcd: IfSet[EtcdNow | None] = None
     """etcd's health, from a step after which a run holds or ends."""
@@ -323,12 +321,9 @@ class NodeTaken(StepResult):
     waited: bool = False
 
 
-class LeftInPlace(StepResult):
-    """The result of a step that may deliberately leave something in the cluster. `left` describes each leftover."""
+class LeftInPlace(StepResult, WithLeftovers):
+    """The result of a step that may deliberately leave something in the cluster."""
 
-    left: list[str] = []
-    leftovers: Internal[list[Failure]] = Field(default=[], alias="typed_left")
-    """What `left` was rendered from. Empty in the result of a release up to 0.4.0."""
     kept: IfSet[list[KeptDirectory]] = []
     """The data that the step has set aside. Nobody has to clean it up, so it is not in `left`."""
     no_longer_kept: IfSet[list[KeptDirectory]] = []
@@ -346,23 +341,15 @@ class LeftInPlace(StepResult):
         cls, *left: Failure | str, note: Sequence[Failure | str] | Failure | str = "", **fields: Any
     ) -> Self:
         """Return the result of a step that leaves these things in place."""
-        typed = [Failure.of(each) for each in left]
         noted = [note] if isinstance(note, Failure | str) else note
-        return cls(
-            left=[*map(str, typed)],
-            leftovers=typed,
-            note=reason_from(*noted),
-            excerpt=excerpt_of(*noted),
-            **fields,
-        )
+        return cls(leftovers=[*map(Failure.of, left)], note=reason_from(*noted), **fields)
 
 
-class ClosingInput(StepInput):
+class ClosingInput(StepInput, WithReasons):
     """The input of closing the record of an unfinished replacement."""
 
     outcome: Outcome
-    reason: str
-    excerpt: Internal[Excerpt | None] = Field(default=None, alias="typed_excerpt")
+    reason: Worded
 
 
 class EndInput(StepInput):

@@ -3,14 +3,15 @@
 from collections import Counter
 from datetime import datetime
 from enum import StrEnum
+from typing import Annotated
 
-from pydantic import Field
+from pydantic import Field, computed_field
 
 from replace_etcd.models import Input, Message
 from replace_etcd.models.cluster_identity import ClusterIdentity
 from replace_etcd.models.etcd_diagnosis import EtcdDiagnosis
-from replace_etcd.models.failure import Failure
-from replace_etcd.models.internal import Internal
+from replace_etcd.models.failure import FailureBehindText
+from replace_etcd.models.internal import behind
 from replace_etcd.models.request import Namespace, NodeName
 from replace_etcd.models.shown import Shown
 from replace_etcd.models.steps import StepResult
@@ -85,9 +86,7 @@ class SurveyedEtcd(Message):
     name: str
     members: list[SurveyedMember] = []
     replacement: Replacement
-    why: str = ""
-    failure: Internal[Failure | None] = Field(default=None, alias="typed_failure")
-    """What `why` was rendered from."""
+    failure: Annotated[FailureBehindText, behind("failure", "why")] = None
     diagnosis: IfSet[EtcdDiagnosis | None] = Field(
         default=None, description="why members have failed, and what cures that; absent if none has"
     )
@@ -98,6 +97,12 @@ class SurveyedEtcd(Message):
     data_not_compared: IfSet[bool] = Field(
         default=False, description="whether it was examined, but not all of the members' data was compared"
     )
+
+    @computed_field  # type: ignore[prop-decorator]
+    @property
+    def why(self) -> str:
+        """The reason for `replacement`, with the remedies."""
+        return str(self.failure or "")
 
     @property
     def has_failure(self) -> bool:

@@ -10,10 +10,11 @@ different releases must compute the same hash.
 
 from collections.abc import Sequence
 from datetime import timedelta
-from typing import Annotated, Any, Self, TypeVar
+from typing import Any, Self
 
 from pydantic import Field
 
+from replace_etcd.models import IfSet as IfSet  # noqa: PLC0414
 from replace_etcd.models import Message
 from replace_etcd.models.data_volume import ClaimedVolume, DataVolume, PodVolume
 from replace_etcd.models.flag import FlagPlace
@@ -22,9 +23,6 @@ from replace_etcd.models.procedures import ReplacementProcedure, procedure_for
 from replace_etcd.models.variants import EditPolicy, Joining, edit_policy_for, joining_for
 
 UNSEEN = "unseen"
-T = TypeVar("T")
-IfSet = Annotated[T, Field(exclude_if=lambda value: not value)]
-"""A field that is omitted from the JSON while empty, to keep step inputs small. Never add this to a released field."""
 
 
 class Survivor(Message):

@@ -130,7 +130,7 @@ def action_instead(diagnosis: EtcdDiagnosis) -> NextAction | None:
     advice = advised.advice
     alternatives = [entry for entry in advice.otherwise if not any(map(_runs_recover, entry.words))]
     if alternatives != advice.otherwise:
-        advised = Remedy.from_advice(changed(advice, otherwise=alternatives))
+        advised = Remedy(advice=changed(advice, otherwise=alternatives))
     return NextAction(kind=action.kind, remedy=advised)
 
 

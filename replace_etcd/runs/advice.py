@@ -9,7 +9,6 @@ from replace_etcd.models.etcd_diagnosis import ActionKind, Cure, NextAction
 from replace_etcd.models.kinds import RECOVERY, of_action
 from replace_etcd.models.notice import Notice, WaitReason
 from replace_etcd.models.plan import Plan
-from replace_etcd.models.recovered import needs_no_replacement
 from replace_etcd.models.result import Outcome
 
 STATEFUL_SET = "--stateful-set"
@@ -32,7 +31,7 @@ def instead_of_replacement(outcome: Outcome | WaitReason | None, plan: Plan | No
     commands = action.remedy.command_values
     refers_to_plan = any(isinstance(command, OurCommand) and command.name == "plan" for command in commands)
     is_unknown = plan.diagnosis.cure is Cure.UNKNOWN
-    return None if refers_to_plan or is_unknown or needs_no_replacement(plan) else action
+    return None if refers_to_plan or is_unknown or plan.needs_no_replacement else action
 
 
 def with_next_action(notice: Notice, plan: Plan | None) -> Notice:

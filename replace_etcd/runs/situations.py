@@ -4,21 +4,21 @@ from collections.abc import Sequence
 from datetime import datetime
 
 from replace_etcd.models import kinds
+from replace_etcd.models.advice import Parts, separated, with_backticks
 from replace_etcd.models.advice_text import printable
 from replace_etcd.models.commands import Command, Kubectl, ShellLine, ours
-from replace_etcd.models.ending import Quotation, Refusal, Restoration, Statement
+from replace_etcd.models.ending import Refusal, Restoration, Statement
 from replace_etcd.models.etcd_diagnosis import ClusterCause, Cure
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.in_words import enumerated
 from replace_etcd.models.kept_data import KeptDirectory, kept_line
 from replace_etcd.models.plan import Check, Plan, introduced
+from replace_etcd.models.reason import Reason, Wording
 from replace_etcd.models.recovery import Action, RecoveryTarget
 from replace_etcd.models.remedy import RESOLVE_RETRY, Remedy
 from replace_etcd.models.result import EtcdNow
 from replace_etcd.models.situation import Situation
 from replace_etcd.models.steps import DataCompared, SnapshotToCopy
-from replace_etcd.models.stored_failures import remedy_in
-from replace_etcd.models.stored_kept_data import with_quiet_kept_data
 from replace_etcd.models.target import ReplacementTarget
 
 RESTART_CLIENTS = Remedy.of("restart every client that caches data, also outside this cluster")
@@ -35,13 +35,13 @@ CHECK_ORIGINAL = (
 
 
 def remedy_of(check: Check) -> Remedy:
-    """Return the remedy of a check, which a worker of an earlier release may have made."""
-    return check.detailed_remedy or remedy_in(check)
+    """Return the remedy of a check; an empty one if it has none."""
+    return check.detailed_remedy or Remedy.of("")
 
 
 def failure_of_checks(checks: Sequence[Check]) -> Failure:
     """Return the evidence and the remedies of checks that refuse."""
-    statements = [each for check in checks for each in check.evidence_parts or [check.evidence]]
+    statements = [each for check in checks for each in check.statements]
     remedies = {check.remedy: remedy_of(check) for check in checks if check.remedy}
     return Failure.of(*statements).with_remedies(*remedies.values())
 
@@ -94,8 +94,8 @@ def with_left(situation: Situation, left: Sequence[Failure | str]) -> Situation:
 
 
 def with_kept(situation: Situation, kept: Sequence[KeptDirectory]) -> Situation:
-    """Add the line about the data that the run has set aside. A step of an earlier release reports it as a leftover."""
-    return with_quiet_kept_data(_with_statement(situation, kept_line(kept)))
+    """Add the line about the data that the run has set aside."""
+    return _with_statement(situation, kept_line(kept))
 
 
 def unequal_data(
@@ -195,27 +195,23 @@ def pods_of(plan: Plan | None) -> list[str]:
 
 def as_reason(question: Situation) -> str:
     """The field `reason` of a question, which has each statement and each command on a line of its own."""
-    return quoted_reason(question).text
-
-
-def quoted_reason(question: Situation) -> Quotation:
-    """Return the text of `as_reason` for the record, with the range of that text before the first command."""
-    statements = [*question.failure.statements] if question.failure else [question.cause]
-    prose = None
+    statements = question.failure.statements if question.failure else [question.cause]
+    lines: list[Parts] = [[each] for each in statements]
     for each in question.remedy:
-        if prose is None and each.has_commands:
-            prose = [*statements, each.before_commands if each.sentence_with_commands else each.sentence]
-        statements += [
-            f"{each.sentence}:" if each.commands else each.sentence,
-            *each.commands,
-            each.afterwards,
-        ]
-    reason = _as_lines([*statements, *question.stays])
-    return Quotation(reason, (0, len(reason if prose is None else _as_lines(prose))))
+        commands = each.command_values
+        lines.append([*with_backticks(each.sentence_parts), ":" if commands else ""])
+        lines += [[command] for command in commands]
+        lines.append(with_backticks(each.afterwards_parts))
+    lines += [[each] for each in question.stays]
+    parts = Wording.of(separated("\n", [line for line in lines if any(line)])).parts
+    return Reason.of(Wording.of(map(_printable, parts)))
 
 
-def _as_lines(texts: Sequence[str]) -> str:
-    return "\n".join(printable(line) for text in texts for line in text.split("\n") if line)
+def _printable(part: Command | str) -> Command | str:
+    text = "\n".join(map(printable, str(part).split("\n")))
+    if isinstance(part, str):
+        return text
+    return part if text == str(part) else ShellLine(parts=[text])
 
 
 def held(failure: Failure, stays: Sequence[Statement], otherwise: Sequence[str] = ()) -> Situation:

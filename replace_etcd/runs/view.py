@@ -12,7 +12,8 @@ from temporalio.client import Client, WorkflowExecution, WorkflowExecutionDescri
 
 from replace_etcd.audit.views import ReplacementDetails, ReplacementView
 from replace_etcd.audit.year import tone_of
-from replace_etcd.models import kinds, shown_values
+from replace_etcd.models import kinds
+from replace_etcd.models.account import account_of
 from replace_etcd.models.audit import ANSWERS, AuditEvent, EventKind
 from replace_etcd.models.etcd_diagnosis import NextAction
 from replace_etcd.models.failure import Failure
@@ -132,12 +133,14 @@ class RunView:
 
     @property
     def situation(self) -> Situation:
-        """What the run reports to people. For a run of release 0.3.0 or older, it is derived from reason and plan."""
+        """What the run reports to people. If the run has stored none, it has the reason and the plan's diagnosis."""
         told = self.progress.situation
         if told is None:
             failure = self.found.details and self.found.details.janitors_failure
-            failure = failure or shown_values.failure_in_reason(self.progress.reason, self.plan)
-            told = situations.with_left(situations.after(failure), shown_values.left_by(self.result))
+            failure = failure or Failure.stating(self.progress.reason)
+            told = situations.with_left(
+                situations.after(failure), self.result.leftovers if self.result else []
+            )
             told = situations.with_plan(told, self.plan, is_current=self.is_proposal) if self.plan else told
         if self.position and not told.state:  # nobody asks etcd while the steps run
             standing = phases_of(self.view.action, self.phase).standing(self.phase, self.progress)
@@ -147,7 +150,8 @@ class RunView:
     @property
     def checks(self) -> list[Check]:
         """The checks of the plan, or the findings of many plans."""
-        return [*self.progress.verdicts, *(self.progress.overview.findings if self.progress.overview else [])]
+        findings = self.progress.overview.findings if self.progress.overview else []
+        return [*self.progress.verdicts, *(each.check for each in findings)]
 
     @property
     def is_proposal(self) -> bool:
@@ -165,7 +169,7 @@ class RunView:
     @property
     def other_findings(self) -> list[Check]:
         """The warnings and refusals that the situation does not state. A run that has ended as refused lists all."""
-        account = shown_values.account_of(self.situation)
+        account = account_of(self.situation)
         stated = () if self.ends_refused else (account.what_happened, *account.findings)
         findings = [check for check in self.checks if check.verdict is not Verdict.OK]
         return [check for check in findings if not all(each in stated for each in check.statements)]

@@ -9,7 +9,8 @@ from typing import Protocol
 
 from pydantic import BaseModel, ValidationError
 
-from replace_etcd.models import kinds, shown_values
+from replace_etcd.models import kinds
+from replace_etcd.models.account import account_of
 from replace_etcd.models.advice import Line
 from replace_etcd.models.advice_text import as_markdown, printable
 from replace_etcd.models.answers import AnswerCommand
@@ -28,6 +29,7 @@ from replace_etcd.models.result import Progress, Step
 from replace_etcd.models.situation import Situation
 from replace_etcd.models.step_words import doing
 from replace_etcd.runs.answers import APPROVAL, command, question_of, who_and_why, with_token
+from replace_etcd.runs.situations import remedy_of
 
 VERDICTS = {Verdict.OK: "ok", Verdict.WARN: "**warn**", Verdict.REFUSE: "**refuse**"}
 WORST_FIRST = [Verdict.REFUSE, Verdict.WARN, Verdict.OK]
@@ -122,7 +124,7 @@ def rejection(text: str) -> list[str]:
 
 
 def _situation(told: Situation) -> list[str]:
-    account = shown_values.account_of(told)
+    account = account_of(told)
     lines = _paragraphs([*told.lines_of_state(), account.what_happened + ":" * bool(account.said)])
     lines += [f"> {as_markdown(account.said)}", ""] if account.said else []
     lines += _paragraphs([*account.findings, *account.stays])
@@ -209,7 +211,7 @@ def _checklist(steps: list[Step], current: str | None) -> list[str]:
     lines = ["#### Steps", ""]
     for step in steps:
         tries = f" ({step.attempts} attempts)" if step.attempts > 1 else ""
-        text = shown_values.error_of(step) or step.note
+        text = step.brief_error or step.note
         note = f": {text}" if text and text != step.summary else ""
         described = as_markdown(f"{step.summary or step.words}{note}{tries}")
         lines.append(f"- {'✘' if step.error else '✔'} {described}")
@@ -240,7 +242,7 @@ def checks_table(checks: list[Check]) -> str:
         lines.append(
             f"| {VERDICTS[check.verdict]} | {_cell(check.name)} | {_cell(check.evidence + in_table)} |"
         )
-        below += ["", *_remedy(check.name, shown_values.remedy_of(check))] if check.commands else []
+        below += ["", *_remedy(check.name, remedy_of(check))] if check.commands else []
     return "\n".join([*lines, *below])
 
 

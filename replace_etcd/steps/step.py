@@ -20,7 +20,6 @@ from typing import Any, Literal, ParamSpec, TypeVar
 from pydantic import BaseModel
 
 from replace_etcd.models import heartbeat
-from replace_etcd.models.ending import excerpt_of
 from replace_etcd.models.errors import Defect, LockLost, ReplacementError
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.request import Limits
@@ -174,8 +173,7 @@ def _with_times(result: R) -> R:
 
     info = activity.info()
     times = {"started_at": info.scheduled_time, "finished_at": datetime.now(UTC), "attempts": info.attempt}
-    excerpt = result.excerpt or excerpt_of(result.note)
-    return result.model_copy(update={**times, "excerpt": excerpt if result.note else None})
+    return result.model_copy(update=times)
 
 
 @asynccontextmanager

@@ -13,6 +13,7 @@ from replace_etcd.models.recovery import RecoveryTarget
 from replace_etcd.models.result import ReplacementResult, Step
 from replace_etcd.models.situation import Situation
 from replace_etcd.stored.shapes import upgraded, with_upgraded_fields
+from replace_etcd.stored.twins import without_twins
 
 DATA: dict[str, Any] = {"plan": Plan, "situation": Situation, "result": ReplacementResult, "found": Restored}
 """The models in the data of an event."""
@@ -23,9 +24,10 @@ KEPT_AS_LEFTOVER = re.compile(r"(.+?) on .+ may have writes that the cluster nev
 
 def upgraded_event(event: AuditEvent) -> AuditEvent:
     """Return the event with its data in the present shape."""
+    data = without_twins(event.data)
     if event.kind is not EventKind.STEP:
-        return changed(event, data=with_upgraded_fields(DATA, event.data))
-    step = upgraded(Step, event.data)
+        return changed(event, data=with_upgraded_fields(DATA, data))
+    step = upgraded(Step, data)
     if evidence := step.get("evidence"):
         step["evidence"] = with_upgraded_fields(EVIDENCE, evidence)
         if step.get("name") == "clean_data_directory" and (kept := _kept_by_wipe(evidence, event.replica)):

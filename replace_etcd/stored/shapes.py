@@ -10,6 +10,7 @@ from pydantic import BaseModel, BeforeValidator
 from replace_etcd.models.record import Record
 from replace_etcd.models.recovery import LostNode, RecoveryTarget
 from replace_etcd.stored import recoveries
+from replace_etcd.stored.twins import without_twins
 
 M = TypeVar("M", bound=BaseModel)
 Upgrade = Callable[[dict[str, Any]], dict[str, Any]]
@@ -25,13 +26,17 @@ UPGRADES: list[tuple[type[BaseModel], Upgrade]] = [
 
 def read(model: type[M], data: Any) -> M:
     """Read the JSON that any release has stored for this model."""
-    return model.model_validate(upgraded(model, data))
+    return model.model_validate(_present(model, data))
 
 
 @cache
 def type_of(model: type[M]) -> type[M]:
     """Return a `result_type` with which Temporal's client reads the result that any release has stored."""
-    return cast("type[M]", Annotated[model, BeforeValidator(partial(upgraded, model))])
+    return cast("type[M]", Annotated[model, BeforeValidator(partial(_present, model))])
+
+
+def _present(model: type[BaseModel], data: Any) -> Any:
+    return upgraded(model, without_twins(data))
 
 
 def upgraded(annotation: Any, value: Any) -> Any:

@@ -169,7 +169,6 @@ class EtcdSurvey:
             name=etcd.name,
             members=members,
             replacement=replacement,
-            why=str(why),
             failure=why if str(why) else None,
             diagnosis=diagnosis if has_findings and not recovery else None,
             examined=bool(observed and observed.statuses),

@@ -8,7 +8,6 @@ from replace_etcd.models import Message
 from replace_etcd.models.commands import OurCommand, ours
 from replace_etcd.models.etcd_diagnosis import ActionKind
 from replace_etcd.models.plan import Plan
-from replace_etcd.models.recovered import needs_no_replacement
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.result import Outcome, ReplacementResult
 
@@ -32,7 +31,7 @@ def finding_of(plan: Plan | None) -> str:
 def is_news(outcome: Outcome, plan: Plan | None, earlier_findings: list[str]) -> bool:
     """Whether an alert's plan needs a person, and says more than the earlier plans of its incident."""
     if outcome is Outcome.REFUSED:
-        return not (plan and needs_no_replacement(plan)) and finding_of(plan) not in earlier_findings
+        return not (plan and plan.needs_no_replacement) and finding_of(plan) not in earlier_findings
     return outcome is Outcome.PLANNED
 
 

@@ -44,7 +44,7 @@ from temporalio.exceptions import (
 from temporalio.service import RPCError, RPCStatusCode
 
 from replace_etcd import stored
-from replace_etcd.models import Input, heartbeat, kinds, shown_values
+from replace_etcd.models import Input, heartbeat, kinds
 from replace_etcd.models.advice_text import as_markdown, printable
 from replace_etcd.models.commands import ours
 from replace_etcd.models.ending import in_short
@@ -447,9 +447,10 @@ async def _last_failure(described: WorkflowExecutionDescription, failure: Tempor
         return None
     error = await described.data_converter.decode_failure(failure)
     message = error.message if isinstance(error, FailureError) else str(error)
-    return shown_values.failure_of_attempt(
-        message, error.details if isinstance(error, ApplicationError) else ()
-    )
+    if isinstance(error, ApplicationError) and error.details:
+        with suppress(ValidationError):
+            return stored.read(Failure, error.details[0])
+    return Failure(cause=message)
 
 
 async def answer(

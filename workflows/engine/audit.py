@@ -133,7 +133,7 @@ class AuditTrail:
 
     def step(self, step: Step, phase: Phase, result: StepResult | None) -> None:
         """Note a step that has succeeded or failed, with the step's result as evidence."""
-        left_out = {*StepResult.model_fields, "plan"}
+        left_out = {*StepResult.model_fields, *StepResult.model_computed_fields, "plan"}
         evidence = result.model_dump(mode="json", exclude=left_out) if result else {}
         data = step.model_dump(mode="json") | {"phase": phase.value, "evidence": evidence}
         if result and result.acted_as:

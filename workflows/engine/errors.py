@@ -11,7 +11,6 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models import changed, heartbeat
     from replace_etcd.models.ending import reason_from
     from replace_etcd.models.failure import Failure
-    from replace_etcd.models.stored_failures import failure_in
 
 GIVES_UP = "this run changes nothing any more"
 
@@ -68,8 +67,7 @@ def failure_of(error: BaseException, step: str = "") -> Failure:
     message: str = getattr(error, "message", None) or ""
     if not message and isinstance(error, ApplicationError) and error.type == "TimeoutError":
         return Failure(cause="an answer did not come in time")
-    # An error without a `Failure` in its details has only a text, which is parsed.
-    return failure_in(message or str(error))
+    return Failure(cause=message or str(error))
 
 
 def _time_out(error: TimeoutError, step: str) -> Failure:
@@ -81,14 +79,14 @@ def _time_out(error: TimeoutError, step: str) -> Failure:
     else:
         cause = "the step ran out of time"
     has_news = report not in ("", step, str(earlier))  # at first, a step reports only its name
-    last_report = (_typed_report(error) or Failure(cause=report)).prefixed("its last report")
+    last_report = (_report_of(error) or Failure(cause=report)).prefixed("its last report")
     failure = Failure.of(Failure(cause=cause, is_timeout=True), last_report if has_news else "")
     if earlier is None or earlier == failure:
         return failure
     return Failure.of(failure, earlier.prefixed("the attempt before"))
 
 
-def _typed_report(error: TimeoutError) -> Failure | None:
+def _report_of(error: TimeoutError) -> Failure | None:
     """Return the step's last heartbeat as a `Failure` with its remedies, if the payload's metadata has one."""
     details = error.failure.timeout_failure_info.last_heartbeat_details.payloads if error.failure else []
     return heartbeat.report_in(details[0].metadata) if details else None

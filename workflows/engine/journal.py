@@ -14,7 +14,6 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.phase import Phase
     from replace_etcd.models.result import EtcdNow, Step, achieved_by_rollback
     from replace_etcd.models.steps import LeftInPlace, StepResult
-    from replace_etcd.models.stored_failures import failure_in
 
 PREFLIGHT = "preflight"
 
@@ -76,7 +75,7 @@ class Journal:
         if isinstance(result, LeftInPlace):
             # A restoring step replaces its earlier leftovers. Other steps run once per volume, and add to theirs.
             earlier = [] if restores else self._left.get(name, [])
-            self._left[name] = [*earlier, *(result.leftovers or map(failure_in, result.left))]
+            self._left[name] = [*earlier, *result.leftovers]
             self.kept = result.kept_after(self.kept)
         if restores and not self._left.get(name):
             self.restored.append(name)

@@ -22,11 +22,10 @@ from workflows.engine.steps import StepRunner
 with workflow.unsafe.imports_passed_through():
     from activities.runs import RunActivities
     from replace_etcd.models import changed, kinds
-    from replace_etcd.models.ending import Refusal, Statement, excerpt_of, reason_from
+    from replace_etcd.models.ending import Refusal, Statement, reason_from
     from replace_etcd.models.errors import ALWAYS_FINAL
-    from replace_etcd.models.failure import Failure, as_line
+    from replace_etcd.models.failure import Failure
     from replace_etcd.models.in_words import enumerated
-    from replace_etcd.models.internal import Excerpt
     from replace_etcd.models.overview import changes_of
     from replace_etcd.models.phase import Phase
     from replace_etcd.models.plan import Member, Plan
@@ -73,7 +72,6 @@ class RunReport(Generic[RequestT]):
         self.members: list[Member] = []
         self.outcome: Outcome | None = None
         self._reason = ""
-        self._excerpt: Excerpt | None = None
         self._ending = Situation()
         self._why_down: Failure | None = None
         """Why members are down that the run did not wait for. Kept, because later steps report only their number."""
@@ -170,8 +168,7 @@ class RunReport(Generic[RequestT]):
     def fail(self, outcome: Outcome, reason: Failure | str, *stays: Statement) -> NoReturn:
         """End the workflow as failed, with the result in the error."""
         result = self.finish(outcome, reason, *stays)
-        message = as_line(result.etcd or "", result.reason)
-        raise ApplicationError(message, result, type=ERROR_TYPES[outcome], non_retryable=True)
+        raise ApplicationError(str(result.message), result, type=ERROR_TYPES[outcome], non_retryable=True)
 
     def finish(self, outcome: Outcome, reason: Failure | str = "", *stays: Statement) -> ReplacementResult:
         """Set the outcome. Only this method does, so that the result, the search attributes and the page agree.
@@ -187,7 +184,6 @@ class RunReport(Generic[RequestT]):
             stays = (*stays, self._why_down.prefixed(situations.ANOTHER_PROBLEM))
         self.outcome = outcome
         self._reason = reason_from(reason, *stays)
-        self._excerpt = excerpt_of(reason, *stays)
         self._ending = self._explain(outcome, reason, stays)
         if outcome is self.kind.success:
             self._steps.enter(Phase.DONE)
@@ -204,9 +200,7 @@ class RunReport(Generic[RequestT]):
             outcome=outcome,
             user_cluster=self.request.user_cluster,
             reason=self._reason,
-            excerpt=self._excerpt,
             restored=self._journal.restored,
-            left=[*map(str, self._journal.leftovers)],
             leftovers=self._journal.leftovers,
             kept=self._journal.kept,
             cancel_requested=self._steps.stop_requested,

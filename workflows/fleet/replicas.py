@@ -27,7 +27,7 @@ with workflow.unsafe.imports_passed_through():
     from activities.preflight import PreflightActivities
     from activities.runs import ReplacementRunActivities as Runs
     from replace_etcd.models import changed, kinds
-    from replace_etcd.models.ending import Quotation, Refusal
+    from replace_etcd.models.ending import Refusal, reason_from
     from replace_etcd.models.failed_replicas import (
         ApprovedPlan,
         Continued,
@@ -45,6 +45,7 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.free_volumes import VolumeDemand, has_room, with_demand
     from replace_etcd.models.notice import WaitReason
     from replace_etcd.models.plan import Plan, Verdict
+    from replace_etcd.models.reason import introduced_by
     from replace_etcd.models.remedy import Remedy
     from replace_etcd.models.result import Outcome, ReplacementResult
     from replace_etcd.models.situation import Situation
@@ -138,7 +139,7 @@ class FailedReplicas:
             row.run_id = run_id
             row.workflow_id = running.workflow_ids.get(etcd.namespace) or self._workflow_id_of(row)
         elif etcd.replacement in (Replacement.REFUSED, Replacement.RESTORE):
-            row.end(Outcome.REFUSED, etcd.failure or Quotation(etcd.why, None), workflow.now())
+            row.end(Outcome.REFUSED, etcd.failure or "", workflow.now())
             if failure := etcd.failure:  # `_explain` keeps only a failure that has a cause
                 self._explain(row, after(changed(failure, cause=failure.cause or "refused")))
         return row
@@ -272,19 +273,18 @@ class FailedReplicas:
         if child := await self._start(row):
             try:
                 result = await child
-                await self._end(row, result.outcome_to_act_on, result.quoted_in(result.reason))
+                await self._end(row, result.outcome_to_act_on, result.reason)
             except ChildWorkflowError as error:
                 outcome, reason, details = _ending(error.cause)
                 self._explain(row, details.situation if details else None)
-                quoted = details.quoted_in(reason) if details else reason
-                await self._end(row, outcome, quoted, details.leftovers if details else [])
+                await self._end(row, outcome, reason, details.leftovers if details else [])
             self._count(row)
 
     async def follow(self, row: FailedReplica) -> None:
         """Wait for the end of a replacement that an earlier run of this workflow has started."""
         child = RunReference(workflow_id=row.workflow_id, run_id=row.run_id)
         ended = await start(Runs.wait_for_replacement, child, f"the end of {row.workflow_id}")
-        await self._end(row, ended.outcome, Quotation(ended.reason, ended.excerpt), ended.leftovers)
+        await self._end(row, ended.outcome, ended.reason, ended.leftovers)
         self._count(row)
 
     def note_event(self, report: ReplicaEvent) -> None:
@@ -292,19 +292,19 @@ class FailedReplicas:
         for row in self.at(Stage.RUNNING):
             if row.run_id == report.run_id and report.event is WaitReason.HELD:
                 row.is_held = True
-                row.explain(Quotation(f"held: {report.reason}", None))
+                row.explain(introduced_by("held: ", report.reason))
 
     async def _end(
         self,
         row: FailedReplica,
         outcome: Outcome,
-        reason: Failure | Quotation | str,
+        reason: Failure | str,
         left: Sequence[Failure] = (),
     ) -> None:
         """Note the outcome. A member that is healthy again, for example on another node, counts as recovered."""
         nothing_done = outcome in (Outcome.REFUSED, Outcome.ROLLED_BACK)
         if nothing_done and await self._serves_again(row):
-            row.recover(Quotation.of("it serves again", reason), workflow.now(), left)
+            row.recover(reason_from("it serves again", reason), workflow.now(), left)
         else:
             row.end(outcome, reason, workflow.now())
         self._ended(row)
@@ -372,7 +372,7 @@ def _ending(cause: BaseException | None) -> tuple[Outcome, str, ReplacementResul
         if not cause.details:
             return Outcome.REFUSED, cause.message, None
         result = ReplacementResult.model_validate(cause.details[0])
-        return result.outcome_to_act_on, cause.message, result
+        return result.outcome_to_act_on, result.with_wording(cause.message), result
     if isinstance(cause, CancelledError):
         return Outcome.CANCELLED, "cancelled before the member was removed", None
     return Outcome.INTERRUPTED, f"ended from outside: {cause}", None

@@ -20,7 +20,7 @@ with workflow.unsafe.imports_passed_through():
     from activities.recovery_cluster import RecoveryMemberActivities as Members
     from replace_etcd.diagnosis.changes.owners import remedy_to_pause_healers
     from replace_etcd.models import changed
-    from replace_etcd.models.ending import Quotation, Statement, reason_fields
+    from replace_etcd.models.ending import Statement, reason_from
     from replace_etcd.models.errors import NotPaused
     from replace_etcd.models.failure import Failure
     from replace_etcd.models.phase import Phase
@@ -29,7 +29,7 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.request import Choice, Resolution
     from replace_etcd.models.result import Outcome
     from replace_etcd.models.situation import Situation
-    from replace_etcd.runs.situations import held, quoted_reason
+    from replace_etcd.runs.situations import as_reason, held
 
 STAYS = ("the clients stay stopped, and the old data is kept on each volume", "do not scale etcd yourself")
 OR_NEW_VOLUME = ("if a member has lost its node or its claim, that member gets a new volume after retry",)
@@ -81,9 +81,7 @@ async def hold_until_paused(run: Run, error: StepFailed) -> None:
     if target.repair and target.repair.space and not target.repair.is_final:
         stays.append("etcd still refuses writes")
     question = held(failure, stays, [RETRY_STATES_PAUSE])
-    await run.steps.run_compensation(
-        Record.note_recovery_reason, outcome=None, **reason_fields(quoted_reason(question))
-    )
+    await run.steps.run_compensation(Record.note_recovery_reason, outcome=None, reason=as_reason(question))
     resolution, _ = await run.questions.hold(run.request.limits.hold, question)
     if run.steps.stop_requested:
         raise Stopped
@@ -148,7 +146,7 @@ class _Holds(Holds):
 
     async def _record_hold(self, question: Situation) -> None:
         await self._write_into_record(
-            quoted_reason(question),
+            as_reason(question),
             Failure.of(question.failure or "").with_remedies(*filter(None, [question.whole_remedy])),
             question.stays,
         )
@@ -157,7 +155,7 @@ class _Holds(Holds):
         self, cause: Failure, stays: Sequence[Statement], _why_not_retried: str = ""
     ) -> NoReturn:
         stays = [*stays, "the next recovery continues here"]
-        await self._write_into_record(Quotation.of(cause, *stays), cause, stays, Outcome.LEFT_INCOMPLETE)
+        await self._write_into_record(reason_from(cause, *stays), cause, stays, Outcome.LEFT_INCOMPLETE)
         self._report.fail(Outcome.LEFT_INCOMPLETE, cause, *stays)
 
     @asynccontextmanager
@@ -174,12 +172,10 @@ class _Holds(Holds):
         raise Ended(Outcome.DECLINED, f"nobody confirmed that {_lost_nodes(self._run)} is off")
 
     async def _write_into_record(
-        self, reason: Quotation, cause: Failure, stays: Sequence[Statement], outcome: Outcome | None = None
+        self, reason: str, cause: Failure, stays: Sequence[Statement], outcome: Outcome | None = None
     ) -> None:
         """Write the reason. If the record is lost, end the run with the cause and with what stays."""
         try:
-            await self._steps.run_compensation(
-                Record.note_recovery_reason, outcome=outcome, **reason_fields(reason)
-            )
+            await self._steps.run_compensation(Record.note_recovery_reason, outcome=outcome, reason=reason)
         except StepFailed as lost:
             self._report.fail(Outcome.LEFT_INCOMPLETE, cause, *stays, lost.failure)

@@ -19,14 +19,13 @@ from workflows.recovery.steps import Steps
 
 with workflow.unsafe.imports_passed_through():
     from activities.record import RecoveryRecordActivities as Record
-    from replace_etcd.models.ending import Restoration, Statement, reason_fields
+    from replace_etcd.models.ending import Restoration, Statement, reason_from
     from replace_etcd.models.janitor import RecoveryTakenOver
     from replace_etcd.models.phase import IRREVERSIBLE, Phase
     from replace_etcd.models.recovery import Action
     from replace_etcd.models.request import Limits
     from replace_etcd.models.reset import ResetExamined
     from replace_etcd.models.result import Outcome, ReplacementResult
-    from replace_etcd.models.stored_failures import failure_in
 
 OF_OWN_OBJECTS = (delete_recovery_pods, delete_recovery_record)
 """The compensations of a run that has only examined etcd."""
@@ -157,9 +156,9 @@ async def roll_back_or_close(steps: Steps, taken: RecoveryTakenOver, ended: str)
     steps.enter(taken.furthest)
     if taken.furthest in IRREVERSIBLE:
         steps.switch.note(may_be_applied=True)
-        state = taken.failure or failure_in(taken.note)
-        reason = reason_fields(ended, state)
-        await steps.run_compensation(Record.note_recovery_reason, outcome=Outcome.INTERRUPTED, **reason)
+        state = taken.failure or taken.note
+        reason = reason_from(ended, state)
+        await steps.run_compensation(Record.note_recovery_reason, outcome=Outcome.INTERRUPTED, reason=reason)
         return [ended, state]
     steps.outcome_of_rollback = Outcome.INTERRUPTED
     await roll_back(steps, after=taken.furthest)

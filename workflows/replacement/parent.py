@@ -16,6 +16,7 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.audit import EventKind
     from replace_etcd.models.failed_replicas import ApprovedPlan, ReplicaEvent, digest
     from replace_etcd.models.notice import WaitReason
+    from replace_etcd.models.reason import truncated
     from replace_etcd.models.request import NodeDown
     from replace_etcd.models.result import Outcome
     from replace_etcd.models.target import ReplacementTarget
@@ -69,7 +70,7 @@ class Parent:
         if info.parent is None:
             return False
         signal = ReplicaEvent(
-            run_id=info.first_execution_run_id, event=event, reason=reason[:MAX_REASON_LENGTH]
+            run_id=info.first_execution_run_id, event=event, reason=truncated(reason, MAX_REASON_LENGTH)
         )
         parent = workflow.get_external_workflow_handle(info.parent.workflow_id)
         try:

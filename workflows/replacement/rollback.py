@@ -28,7 +28,7 @@ with workflow.unsafe.imports_passed_through():
     from activities.etcd_members import EtcdMemberActivities as Members
     from activities.record import RecordActivities as Record
     from activities.stateful_set import HoldActivities as Hold
-    from replace_etcd.models.ending import Statement, reason_fields
+    from replace_etcd.models.ending import Statement, reason_from
     from replace_etcd.models.failure import Failure
     from replace_etcd.models.notice import WaitReason
     from replace_etcd.models.request import Limits, NodeDown, Resolution
@@ -37,7 +37,7 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.steps import EarlierChanges
     from replace_etcd.models.target import ReplacementTarget
     from replace_etcd.models.variants import ON_DELETE
-    from replace_etcd.runs.situations import as_reason, dead_node, held, quoted_reason
+    from replace_etcd.runs.situations import as_reason, dead_node, held
 
 EDIT_RESTARTS = (
     "set updateStrategy to OnDelete before any edit of the pod template, or a rollout restarts a survivor"
@@ -114,7 +114,7 @@ class Rollback(Holds):
         return held(failure, [*stays, caution, self._snapshot_copy.whereabouts])
 
     async def _record_hold(self, question: Situation) -> None:
-        await self._steps.run_compensation(Hold.note_hold, **reason_fields(quoted_reason(question)))
+        await self._steps.run_compensation(Hold.note_hold, reason=as_reason(question))
 
     async def _ask(self, limits: Limits, question: Situation) -> tuple[Resolution | None, bool]:
         if self._abandoned:
@@ -154,7 +154,7 @@ class Rollback(Holds):
     @asynccontextmanager
     async def _waiting_for_nodes(self, why: Situation) -> AsyncIterator[None]:
         steps = self._steps
-        await steps.run(Hold.note_hold, **reason_fields(quoted_reason(why)))
+        await steps.run(Hold.note_hold, reason=as_reason(why))
         async with nullcontext() if steps.can_roll_back else steps.watchdog_of_survivors():
             yield
 
@@ -220,7 +220,7 @@ class Rollback(Holds):
         stays = [*stays, self._snapshot_copy.left, why_not_retried]
         try:
             await self._steps.run_compensation(
-                Record.close_replacement_record, outcome=outcome, **reason_fields(cause, *stays)
+                Record.close_replacement_record, outcome=outcome, reason=reason_from(cause, *stays)
             )
         except StepFailed as lost:
             stays = [*stays, lost.failure, GIVES_UP]

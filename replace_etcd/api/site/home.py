@@ -22,11 +22,11 @@ from replace_etcd.api.site.refused_runs import states_of_refused
 from replace_etcd.audit.store import AuditStore, AuditUnavailable
 from replace_etcd.audit.views import Filters, ReplacementView, details_of, in_words
 from replace_etcd.audit.year import BAD, GOOD
-from replace_etcd.models import kinds, shown_values
+from replace_etcd.models import kinds
+from replace_etcd.models.account import account_of
 from replace_etcd.models.audit import AuditEvent, EventKind
 from replace_etcd.models.notice import subject_in_words
 from replace_etcd.models.phase import Phase
-from replace_etcd.models.recovered import needs_no_replacement
 from replace_etcd.models.result import Outcome, one_line
 from replace_etcd.models.situation import Situation
 from replace_etcd.runs.advice import NEEDS, instead_of_replacement
@@ -149,9 +149,7 @@ async def _ask(run: WorkflowExecution, services: Services) -> Need | None:
         return None
     asked = question_of(progress.waiting_for)
     situation = progress.situation or Situation(cause=progress.reason)
-    cause = shown_values.account_of(situation).what_happened or (
-        progress.diagnosis.summary if progress.diagnosis else ""
-    )
+    cause = account_of(situation).what_happened or (progress.diagnosis.summary if progress.diagnosis else "")
     # Prefer the cause: the state that the run has seen may be older than the survey at the top of the page.
     why = one_line(cause or situation.dated_state)
     return Need(run.run_id, _title(run, services), asked.state, asked.tone, progress.waiting_since, why)
@@ -232,7 +230,7 @@ def _is_of_an_alert(events: Sequence[AuditEvent]) -> bool:
 
 def _has_found_health(events: Sequence[AuditEvent]) -> bool:
     plan = details_of(events).plan
-    return bool(plan and (needs_no_replacement(plan) or (plan.diagnosis and plan.diagnosis.is_healthy)))
+    return bool(plan and (plan.needs_no_replacement or (plan.diagnosis and plan.diagnosis.is_healthy)))
 
 
 def _of_plan(events: Sequence[AuditEvent]) -> list[Need]:
@@ -240,7 +238,7 @@ def _of_plan(events: Sequence[AuditEvent]) -> list[Need]:
     details = details_of(events)
     view = details.replacement
     plan = details.plan
-    if any(map(incidents.ends_incident, events)) or (plan and needs_no_replacement(plan)):
+    if any(map(incidents.ends_incident, events)) or (plan and plan.needs_no_replacement):
         return []
     state, tone = ("ready to start", "open") if view.outcome is Outcome.PLANNED else ("plan refused", "bad")
     if action := instead_of_replacement(view.outcome, plan):

@@ -97,7 +97,7 @@ async def _check_schedule(client: Client) -> Check:
         return Check.warn(name, evidence, Remedy.of("resume the Schedule", resume))
     runs = described.info.recent_actions
     last = f"last run at {runs[-1].started_at:%H:%M:%S} UTC" if runs else "no run yet"
-    return Check(name=name, verdict=Verdict.OK, evidence=f"{schedule}, {last}")
+    return Check.ok(name, f"{schedule}, {last}")
 
 
 async def check_worker(client: Client, task_queue: str) -> Check:
@@ -111,4 +111,4 @@ async def check_worker(client: Client, task_queue: str) -> Check:
     if not await replacements.waits_have_worker(client, task_queue):
         evidence = replacements.no_worker_for_waits(task_queue)
         return Check.warn("worker", evidence, Remedy.of("start a worker of this version", ours("worker")))
-    return Check(name="worker", verdict=Verdict.OK, evidence=f"polls the task queue {task_queue}")
+    return Check.ok("worker", f"polls the task queue {task_queue}")

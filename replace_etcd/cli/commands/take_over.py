@@ -11,7 +11,6 @@ from replace_etcd.cli import connection, invocation, options, requests
 from replace_etcd.cli.exits import CliError, Exit, async_command, print_message
 from replace_etcd.cli.render.replacements import print_taken_over
 from replace_etcd.cli.render.text import print_json
-from replace_etcd.models import shown_values
 from replace_etcd.models.janitor import (
     ID_PREFIX,
     WORKFLOW_TYPE,
@@ -20,6 +19,7 @@ from replace_etcd.models.janitor import (
     RestoreRequest,
     RestoreResult,
 )
+from replace_etcd.models.reason import abridged
 from replace_etcd.runtime.waiting import waiting_for
 from replace_etcd.temporal import replacements
 from replace_etcd.temporal.admin_clusters import prefix_of
@@ -118,4 +118,4 @@ def _print_result(user_cluster: str, result: RestoreResult, *, as_json: bool) ->
 def _refusal(record: Restored) -> str:
     name = record.workflow_id or f"the replacement of {record.user_cluster}"
     why = REFUSALS.get(record.verdict, f"its state is {record.verdict.value}")
-    return f"{name}: {why}" + (f" ({shown_values.reason_of_record(record)})" if record.reason else "")
+    return f"{name}: {why}" + (f" ({abridged(record.reason)})" if record.reason else "")

@@ -19,7 +19,7 @@ from replace_etcd.cli.render.text import (
     print_prose,
     print_situation,
 )
-from replace_etcd.models import shown_values
+from replace_etcd.models.account import with_new_member
 from replace_etcd.models.audit import ANSWERS, AuditEvent, EventKind
 from replace_etcd.models.channel import provenance_of
 from replace_etcd.models.failure import Failure
@@ -108,7 +108,7 @@ def print_details(details: ReplacementDetails) -> None:
     for line in (f"{_what(view)}, {_who(view)}", f"{view.workflow_id}, run {view.run_id}"):
         print_prose(console, line)
     if details.result and details.result.situation:
-        told = shown_values.with_new_member(details.result.situation, details.result)
+        told = with_new_member(details.result.situation, details.result)
         print_situation(console, told, Text(view.state))
     elif view.reason:
         print_lines(console, lines_of_failure(_why_ended(details)))
@@ -124,7 +124,7 @@ def print_details(details: ReplacementDetails) -> None:
             lasted((step.finished_at - step.started_at).total_seconds()),
             str(step.attempts or "-"),
             Text(step.summary or step.name),
-            Text(f"failed: {shown_values.error_of(step)}" if step.error else shown_values.note_of(step)),
+            Text(f"failed: {step.brief_error}" if step.error else step.brief_note),
         )
     console.print(table)
     console.print("everything on one page: --html FILE; for programs: --json", markup=False)
@@ -169,7 +169,7 @@ def _print_plan(console: Console, recorded: RecordedPlan, before: Plan | None) -
 
 def _why_ended(details: ReplacementDetails) -> Failure:
     """The failure of a run without a situation, such as one that the janitor has ended."""
-    failure = details.janitors_failure or shown_values.failure_in_reason(details.replacement.reason)
+    failure = details.janitors_failure or Failure.stating(details.replacement.reason)
     return failure.prefixed(failure.step) if failure.step else failure
 
 

@@ -7,10 +7,11 @@ from replace_etcd.cli.console import new_console
 from replace_etcd.cli.exits import print_message
 from replace_etcd.cli.render.replacements import NOT_WRAPPED
 from replace_etcd.cli.render.text import lines_of_remedy, print_line, print_lines
-from replace_etcd.models import shown_values
+from replace_etcd.models.account import account_of_failure
 from replace_etcd.models.advice import Line
 from replace_etcd.models.discovery import Discovery, HostedEtcd, JoinMethod
 from replace_etcd.models.ending import in_short
+from replace_etcd.models.failure import Failure
 from replace_etcd.models.survey import Survey, SurveyedEtcd, SurveyedMember
 
 NONE_SEEN = "no StatefulSet with etcd was found"
@@ -69,8 +70,8 @@ def _print_table(
 
 def _advice(etcd: SurveyedEtcd) -> list[Line]:
     """Return a row's whole reason if it has a command, at which the table cuts it; otherwise nothing."""
-    why = shown_values.why_of(etcd)
-    remedy = shown_values.account_of_failure(why).remedy
+    why = etcd.failure or Failure(cause="")
+    remedy = account_of_failure(why).remedy
     if not (remedy and remedy.has_commands):
         return []
     lines = lines_of_remedy(remedy)
@@ -79,7 +80,7 @@ def _advice(etcd: SurveyedEtcd) -> list[Line]:
 
 def _survey_row(etcd: SurveyedEtcd, *, wide: bool) -> list[str]:
     unhealthy = "; ".join(member.in_words for member in etcd.not_healthy)
-    answer = etcd.replacement.in_words + (f": {in_short(shown_values.why_of(etcd))}" if etcd.why else "")
+    answer = etcd.replacement.in_words + (f": {in_short(etcd.failure)}" if etcd.failure else "")
     row = [
         etcd.namespace,
         etcd.name,

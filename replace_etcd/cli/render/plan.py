@@ -13,7 +13,8 @@ from rich.text import Text
 from replace_etcd.cli import invocation
 from replace_etcd.cli.console import new_console
 from replace_etcd.cli.render.text import lines_of_remedy, print_line, print_lines, print_prose
-from replace_etcd.models import kinds, shown_values
+from replace_etcd.models import kinds
+from replace_etcd.models.account import without_diagnosis
 from replace_etcd.models.advice_text import printable
 from replace_etcd.models.cluster_identity import ClusterIdentity
 from replace_etcd.models.commands import ours
@@ -21,8 +22,8 @@ from replace_etcd.models.doctor import DoctorReport
 from replace_etcd.models.etcd_diagnosis import EtcdDiagnosis
 from replace_etcd.models.overview import changes_of
 from replace_etcd.models.plan import DRAIN, PROCEDURE, Check, DrainedPod, Plan, Verdict, has_passed
-from replace_etcd.models.recovered import needs_no_replacement
-from replace_etcd.models.result import Overview, Progress
+from replace_etcd.models.reason import wording_of
+from replace_etcd.models.result import Finding, Overview, Progress
 
 COLOURS = {Verdict.OK: "green", Verdict.WARN: "yellow", Verdict.REFUSE: "bold red"}
 WORST_LAST = [Verdict.OK, Verdict.WARN, Verdict.REFUSE]
@@ -32,7 +33,7 @@ ROWS_FOR_FINDINGS = 16
 
 def print_plan(console: Console, plan: Plan, *, verbose: bool = False) -> None:
     """Print a plan. Without a diagnosis, a refused plan leads with the evidence of its first refusal."""
-    is_needless = needs_no_replacement(plan)
+    is_needless = plan.needs_no_replacement
     checks = [check for check in plan.checks if not (is_needless and check in plan.refusals)]
     has_more = verbose or any(check.verdict is Verdict.WARN for check in checks)
     if plan.diagnosis is None and plan.refusals and has_more and not is_needless:
@@ -119,7 +120,7 @@ def print_findings(
         if (check.name, check.verdict) == (PROCEDURE, Verdict.OK):
             print_prose(console, check.evidence, label=Text("how   ", "cyan"))
     findings = _worst_last([check for check in checks if check.verdict is not Verdict.OK])
-    findings = [shown_values.without_diagnosis(check, diagnosis) for check in findings]
+    findings = [without_diagnosis(check, diagnosis) for check in findings]
     # Print once into a buffer, only to count the rows.
     with console.capture() as captured:
         for check in findings:
@@ -137,15 +138,14 @@ def print_findings(
         print_prose(console, summary, label=_label(Verdict.OK))
 
 
-def print_findings_of_replicas(console: Console, findings: Sequence[Check]) -> None:
+def print_findings_of_replicas(console: Console, findings: Sequence[Finding]) -> None:
     """Print a fleet's warnings and refusals, which are stored shortened, and the command that shows them in full."""
     if not findings:
         return
-    shortened = [
-        Check.of(each.name, each.verdict, shown_values.reason_of_replicas(each)) for each in findings
-    ]
+    shortened = [Check.of(each.name, each.verdict, wording_of(each.evidence).short) for each in findings]
     print_findings(console, shortened)
-    worst = shown_values.user_cluster_of(_worst_last(findings)[-1])
+    refused = [each for each in findings if each.verdict is Verdict.REFUSE]
+    worst = (refused or findings)[-1].first_user_cluster
     plan = ours("plan", user_cluster=worst, new_volume="--new-volume" in invocation.current.words)
     print_lines(console, ["for the details of a replica:", plan])
 
@@ -195,7 +195,7 @@ def _print_check(
     statements[0] = f"{name or f'{check.name}: '}{statements[0]}"
     for number, statement in enumerate(statements):
         print_prose(console, statement, label=indent if number else label, wrap=wrap)
-    for line in lines_of_remedy(shown_values.remedy_of(check)) if check.remedy else []:
+    for line in lines_of_remedy(check.detailed_remedy) if check.detailed_remedy else []:
         if isinstance(line, str):
             print_prose(console, line, label=indent, wrap=wrap)
         else:

@@ -29,12 +29,12 @@ from replace_etcd.cli.render.text import (
     print_prose,
 )
 from replace_etcd.cli.wording import text_of
-from replace_etcd.models import kinds, shown_values
+from replace_etcd.models import kinds
+from replace_etcd.models.account import account_of
 from replace_etcd.models.advice_text import printable
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.kinds import phases_of
 from replace_etcd.models.phase import Phase
-from replace_etcd.models.recovered import news_of_step
 from replace_etcd.models.result import Progress, Step, one_line
 from replace_etcd.models.situation import Situation
 from replace_etcd.models.step_words import STEP_WORDS, doing
@@ -327,14 +327,14 @@ class ProgressView:
 def step_line(step: Step, *, compact: bool = False, verbose: bool = False) -> str:
     """A finished step as one line of markup; `compact` leaves more of a narrow terminal to the step's result."""
     seconds = (step.finished_at - step.started_at).total_seconds()
-    news = news_of_step(step)
+    news = step.recovery_news
     state = "[red]failed[/]" if step.error and not news else "[green]done[/]  "
     attempts = f" in {step.attempts} attempts" if verbose and step.attempts > 1 else ""
     # The full error, and any command, is printed later: as the reason for the hold or for the outcome.
-    error = shorten(shown_values.error_of(step), LONGEST_ERROR, placeholder=" …")
+    error = shorten(step.brief_error, LONGEST_ERROR, placeholder=" …")
     summary = step.summary if verbose or step.name not in STEP_WORDS else ""
     words = step.name if verbose else step.words
-    note = _literal(news or error or shown_values.note_of(step) or summary)
+    note = _literal(news or error or step.brief_note or summary)
     indent = "  " if step.is_rollback else ""
     name = words if compact else f"{words:<{(32 if verbose else 46) - len(indent)}}{seconds:6.2f} s"
     return f"{indent}{state} {name}{attempts}  [{'green' if news else 'dim'}]{note}[/]"
@@ -392,7 +392,7 @@ def print_question(
     state = [told.state_at(datetime.now(UTC))] if is_approval else [told.writes, told.dated_state]
     print_lines(console, state, "bold")
     label = Text(f"{about}{_waiting(progress)}{until}", "bold yellow")
-    print_account(console, shown_values.account_of(told), label)
+    print_account(console, account_of(told), label)
     answers = kind.answers
     choices = [each for each in progress.choices if each in answers]
     if choices and not is_approval:  # otherwise the answers would read as further steps of the remedy

@@ -30,21 +30,21 @@ from replace_etcd.cli.render.text import (
     print_prose,
 )
 from replace_etcd.diagnosis.advice.whose_data import uses_of_kept_data
-from replace_etcd.models import kinds, shown_values
+from replace_etcd.models import kinds
+from replace_etcd.models.account import Account, account_of, with_new_member
 from replace_etcd.models.commands import ours
 from replace_etcd.models.failed_replicas import FailedReplica, Stage
+from replace_etcd.models.failure import Failure
 from replace_etcd.models.janitor import Restored
 from replace_etcd.models.notice import event_in_words
 from replace_etcd.models.overview import changes_of_replicas, findings_of_replicas
-from replace_etcd.models.recovered import needs_no_replacement, news_of_result, news_of_step
 from replace_etcd.models.recovery import Action
 from replace_etcd.models.recovery_names import REPAIR, names_of, procedure_in
 from replace_etcd.models.result import Outcome, Step
-from replace_etcd.models.shown_values import Account
 from replace_etcd.models.situation import Situation
 from replace_etcd.models.step_words import doing
 from replace_etcd.runs.answers import about_run
-from replace_etcd.runs.situations import after, with_left
+from replace_etcd.runs.situations import with_left
 from replace_etcd.runs.view import RunView, without_brief_retry
 from replace_etcd.temporal.replacements import Ending, Handle, outcome_of
 from replace_etcd.temporal.search_attributes import FAILED_REPLICA, INCIDENT, PHASE, USER_CLUSTER
@@ -134,23 +134,20 @@ def print_ending(console: Console, ending: Ending, *, verbose: bool = False) -> 
     result = ending.result
     plan = result.plan if result else None
     situation = result.situation if result else ending.situation
-    if situation is None and result is None:  # the run was cancelled, or ended from outside
-        situation = Situation.of(ending.reason)
-    elif situation is None:  # a run of release 0.3.0 or older
-        situation = with_left(
-            after(shown_values.failure_in_reason(ending.reason, plan)), shown_values.left_by(result)
-        )
-    account = shown_values.account_of(shown_values.with_new_member(situation, result))
+    leftovers = result.leftovers if result else []
+    if situation is None:  # such as after an end from outside
+        situation = with_left(Situation.of(Failure.stating(ending.reason)), leftovers)
+    account = account_of(with_new_member(situation, result))
     state = situation.state_at(datetime.now(UTC))
     if plan and (ending.outcome is Outcome.PLANNED or (ending.outcome is Outcome.REFUSED and plan.refusals)):
         print_plan(console, plan, verbose=verbose)
-        if needs_no_replacement(plan) or not ending.reason:
+        if plan.needs_no_replacement or not ending.reason:
             return
         state = ""
         if result and result.situation:  # the plan has shown the refusals, so only the leftovers remain
-            leftover_remedies = [each for left in shown_values.left_by(result) for each in left.remedies]
+            leftover_remedies = [each for left in leftovers for each in left.remedies]
             left_to_do = Situation(remedy=[each for each in situation.remedy if each in leftover_remedies])
-            account = Account(stays=account.stays, remedy=shown_values.account_of(left_to_do).remedy)
+            account = Account(stays=account.stays, remedy=left_to_do.whole_remedy)
     action = kinds.action_of_plan(plan)
     procedure = procedure_in(plan.recovery) if plan and plan.recovery else ""
     colour = "green" if ending.outcome in GOOD else "red"
@@ -158,10 +155,10 @@ def print_ending(console: Console, ending: Ending, *, verbose: bool = False) -> 
         event_in_words(ending.outcome, procedure, situation),
         "bold yellow" if action == Action.UNDO else f"bold {colour}",
     )
-    if result and (news := news_of_result(result)):
+    if result and (news := result.recovery_news):
         label = Text(news, "bold green")
         state = situation.state_at(datetime.now(UTC)) if result.etcd else ""
-        account = shown_values.account_of(with_left(Situation.of(""), shown_values.left_by(result)))
+        account = account_of(with_left(Situation.of(""), leftovers))
     if result and result.snapshot:
         is_repair = names_of(procedure) is REPAIR
         origin = "from before the repair" if is_repair else kinds.of_plan(plan).snapshot_origin
@@ -203,7 +200,7 @@ def print_failed_replicas(console: Console, replicas: list[FailedReplica]) -> No
     """Print the plan of `--all-failed` or `--node`: what will be done to each replica, its warnings and refusals."""
     for each in replicas:
         if each.stage is Stage.RECOVERED:
-            news = f"{each.user_cluster}: {news_of_step(each.as_step())}"
+            news = f"{each.user_cluster}: {each.as_step().recovery_news}"
             print_prose(console, news, label=Text("ok    ", "green"))
     print_changes(console, changes_of_replicas(replicas))
     print_findings_of_replicas(console, findings_of_replicas(replicas))
@@ -212,7 +209,7 @@ def print_failed_replicas(console: Console, replicas: list[FailedReplica]) -> No
 def print_taken_over(record: Restored) -> None:
     """Print the result of `take-over`: the objects that were restored, and those that were left in place."""
     console = new_console()
-    print_lines(console, lines_of_failure(shown_values.failure_of_record(record)))
+    print_lines(console, lines_of_failure(record.failure or Failure.stating(record.reason)))
     print_lines(console, [f"done: {doing(name)}" for name in record.restored])
-    for each in shown_values.left_by(record):
+    for each in record.leftovers:
         print_lines(console, lines_of_failure(each.prefixed("left")))

@@ -16,13 +16,12 @@ from rich.text import Text
 
 from replace_etcd.cli.invocation import current
 from replace_etcd.cli.wording import Words, spelled, text_of
-from replace_etcd.models import shown_values
+from replace_etcd.models.account import Account, account_of, account_of_failure
 from replace_etcd.models.advice import Line
 from replace_etcd.models.advice_text import printable
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.internal import without_internal_fields
 from replace_etcd.models.remedy import Remedy
-from replace_etcd.models.shown_values import Account
 from replace_etcd.models.situation import Situation
 
 _MENTIONED_COMMAND = re.compile(r"`(?:kubectl|flux|replace-etcd|temporal|etcd[cu]tl) [^`]*`")
@@ -72,7 +71,7 @@ def print_lines(console: Console, lines: Iterable[Line], style: str = "", *, ind
 def print_situation(console: Console, told: Situation, label: Text) -> None:
     """Print how etcd is, then `label` with what has happened, then what is left to do."""
     print_lines(console, [told.writes, told.state_at(datetime.now(UTC))], "bold")
-    print_account(console, shown_values.account_of(told), label)
+    print_account(console, account_of(told), label)
 
 
 def print_account(console: Console, account: Account, label: Text) -> None:
@@ -95,7 +94,7 @@ def print_account(console: Console, account: Account, label: Text) -> None:
 
 def lines_of_failure(failure: Failure) -> list[Line]:
     """The statements of a failure, then its remedy with the commands."""
-    remedy = shown_values.account_of_failure(failure).remedy
+    remedy = account_of_failure(failure).remedy
     return [*failure.statements, *(lines_of_remedy(remedy) if remedy else [])]
 
 

@@ -156,7 +156,7 @@ def _without_rollout(
 ) -> Remedy:
     """Halt rollouts before a remedy that may lead to an edit of the template, because etcd lacks these members."""
     reasons = [why for why in remedy.advice.why if why != as_sentence(RETRIES)]
-    remedy = Remedy.from_advice(remedy.advice.model_copy(update={"why": reasons})).because(KEEP_ON_DELETE)
+    remedy = Remedy(advice=remedy.advice.model_copy(update={"why": reasons})).because(KEEP_ON_DELETE)
     stop = remedy_to_stop_rollouts(stateful_set)
     if not is_in_run:  # the next diagnosis advises the repair that restarts the pods
         return joined([*filter(None, [stop]), remedy, Remedy.of(DIAGNOSE_AGAIN)])
@@ -245,7 +245,7 @@ def remedy_to_repair(incident: ObservedIncident, findings: Mapping[str, Finding]
         remedy = _without_rollout(remedy, edited, observed.stateful_set, is_in_run=is_in_run)
     # A step that several remedies share is merged at its last position, but no edit may come before this step.
     steps = sorted(remedy.advice.steps, key=lambda step: step.text != STOP_ROLLOUTS)
-    return Remedy.from_advice(remedy.advice.model_copy(update={"steps": steps}))
+    return Remedy(advice=remedy.advice.model_copy(update={"steps": steps}))
 
 
 def _with_shared_names(findings: Mapping[str, Finding]) -> dict[str, Finding]:

@@ -95,7 +95,7 @@ from replace_etcd.observation.value import MemberEvidence, Observation
 from replace_etcd.runs.situations import remedy_of
 
 Findings = Mapping[str, Finding]
-NOTHING = Repair(sentence="")
+NOTHING = Repair()
 ONLY_THE_OPTION = Remedy.of("turn that variable off until etcd is healthy").because(DELETES, NO_START)
 """Describes a repair that has no cause to cure, and only turns the option off."""
 BY_NO_RUN = "plan the change yourself, because no run can make the change safely"

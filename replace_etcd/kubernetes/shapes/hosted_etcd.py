@@ -93,7 +93,6 @@ def read_etcd(
         recognised_as=shape.name,
         evidence=evidence,
         join_method=shape.join_method,
-        own_remedy=str(shape.own_remedy or ""),
         own_detailed_remedy=shape.own_remedy,
         is_reconciled=shape.is_reconciled,
         provided_that=", and ".join(condition for condition, applies in conditions.items() if applies),

@@ -34,7 +34,7 @@ from replace_etcd.observation.value import Observation
 from replace_etcd.recovery.target import refuse_rights
 from replace_etcd.settings import Settings
 
-UNEXAMINED = Repair(sentence="", needs_root=True)
+UNEXAMINED = Repair(needs_root=True)
 """Stands for a repair that only the examination can derive, after it has logged in as root."""
 
 NO_SNAPSHOT = (

@@ -306,7 +306,7 @@ def of_restore(target: RecoveryTarget) -> list[str]:
     source = restore.source.name if restore.source else None
     source_first = sorted(restore.candidates, key=lambda candidate: candidate.name != source)
     # A restore may include edits of the pod template, without which the restored members would not start.
-    repair = target.repair or Repair(sentence="")
+    repair = target.repair or Repair()
     return [
         *repair.owner,
         *new_peer_urls(target),

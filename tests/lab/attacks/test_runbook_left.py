@@ -132,7 +132,7 @@ async def test_a_runbook_left_half_done_is_finished(
         if 2 <= last <= 10:  # the budget is in the person's file, and nobody but the person knows it
             assert await product.cluster.get(PDB, DISRUPTION_BUDGET, NAMESPACE) is None
             assert any(DISRUPTION_BUDGET in left and "backup" in left for left in result.left), result.left
-            result = result.model_copy(update={"left": []})
+            result = result.model_copy(update={"leftovers": []})
             await runbook.kubectl("apply", "--filename=-", feed=runbook.backup)
         await nothing_left(product)
         report = await product.judgement()

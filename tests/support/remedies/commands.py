@@ -7,6 +7,7 @@ any other way; `tests.support.suite.ledger` checks that it has.
 
 import asyncio
 import os
+import re
 import shlex
 import sys
 from pathlib import Path
@@ -14,12 +15,19 @@ from pathlib import Path
 import pytest
 
 from lab.binaries import control_plane_folder
-from replace_etcd.models.stored_texts import clauses, is_command
 from tests.support.lab.kubectl import KubectlError
 
 WITHIN = 240.0
 carries_out = pytest.mark.carries_out
 """Declares that a test runs the commands of these remedies while a member is down, and that they help."""
+_PROGRAM = (
+    r"kubectl (?:-|[a-z-]+ )|temporal (?:workflow|operator|server) |etcd[cu]tl -|replace-etcd (?:-|(?:diagnose|plan"
+    r"|start|recover|take-over|approve|decline|resolve|abort|confirm-node-down|watch|status|list|doctor|discover"
+    r"|survey|audit|worker|lab|api|demo)\b)"
+)
+# The arguments end at `; ` or with the line, but not within quotes or parentheses.
+_ARGUMENTS = r"""(?:'[^'\n]*'|"(?:[^"\\\n]|\\.)*"|\([^()\n]*\)|;(?! )|[^;\n])*"""
+_COMMAND = re.compile(rf"(?:^|(?<=[:;] ))(?:{_PROGRAM}){_ARGUMENTS}")
 
 
 def check_of(plan, name):
@@ -31,8 +39,9 @@ def check_of(plan, name):
 
 def command_lines(text):
     """Return the commands in the reason of a hold, in `left`, or in the output of the CLI."""
-    lines = [line for row in text.splitlines() for line in clauses(row.strip())]
-    return [line for line in lines if is_command(line)]
+    found = [line for row in text.splitlines() for line in _COMMAND.findall(row.strip()) if "…" not in line]
+    # A refusal reads `NAME: EVIDENCE (REMEDY)`.
+    return [line.removesuffix(")") if line.count(")") > line.count("(") else line for line in found]
 
 
 def commands_in(text):

@@ -1,4 +1,4 @@
-"""The audit stores the typed values of a run, and no other program gets them."""
+"""The audit stores the structured values of a run, and no other program gets them."""
 
 import json
 from contextlib import closing
@@ -12,7 +12,7 @@ from replace_etcd.cli import app
 from replace_etcd.models.audit import EventKind
 from replace_etcd.models.commands import ours
 from replace_etcd.models.failure import Failure
-from replace_etcd.models.internal import NAMES
+from replace_etcd.models.internal import PREFIX
 from replace_etcd.models.notice import Notice
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.result import Outcome, ReplacementResult
@@ -43,7 +43,7 @@ def run_id(apis, monkeypatch):
 
 def assert_only_released(text):
     assert RELEASED in text
-    assert [name for name in NAMES if name in text] == []
+    assert PREFIX not in text
 
 
 @pytest.mark.parametrize("path", ["", "/audit"])

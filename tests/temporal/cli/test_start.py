@@ -13,7 +13,7 @@ from temporalio.api.workflowservice.v1 import PollWorkflowTaskQueueRequest
 from temporalio.client import Client, WorkflowExecutionStatus, WorkflowHandle
 from temporalio.service import RPCError
 
-from replace_etcd.models.plan import NOTHING_TO_REPLACE, DrainedPod
+from replace_etcd.models.plan import NOTHING_TO_REPLACE, Check, DrainedPod
 from replace_etcd.models.step_words import doing
 from replace_etcd.models.steps import PreflightResult
 from replace_etcd.temporal import replacements
@@ -117,7 +117,7 @@ async def test_a_refusal_says_why_and_exits_3(
 async def test_healthy_cluster_reports_nothing_to_replace(
     client: Client, caller: Caller, terminal: Terminal, script: Script
 ) -> None:
-    refusal = REFUSING.checks[0].model_copy(update={"remedy": NOTHING_TO_REPLACE})
+    refusal = Check.needless("silent", "every member answers", NOTHING_TO_REPLACE)
     script.answers["preflight"] = PreflightResult(plan=REFUSING.model_copy(update={"checks": [refusal]}))
     async with working(client, script):
         answer = await terminal("plan", *caller.words[1:])

@@ -9,16 +9,15 @@ from rich.console import Console
 
 from replace_etcd.cli.render.plan import print_plan, print_plan_to_approve
 from replace_etcd.cli.render.text import lines_of_remedy, print_lines
-from replace_etcd.models import shown_values
 from replace_etcd.models.ending import Refusal
 from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis, MemberDiagnosis
 from replace_etcd.models.failure import Failure
+from replace_etcd.models.internal import without_internal_fields
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Check, Plan, Verdict
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.request import ReplacementRequest
-from replace_etcd.models.result import Progress, one_line
-from replace_etcd.models.stored_texts import clauses
+from replace_etcd.models.result import Progress
 from replace_etcd.runs.situations import as_reason, held
 from replace_etcd.runs.web_ui import details
 
@@ -51,8 +50,8 @@ def printed(show, shown, *, terminal=False):
     return [line.strip() for line in file.getvalue().strip().splitlines()]
 
 
-def test_remedy_can_be_recovered_from_a_check():
-    assert shown_values.remedy_of(CHECK) == REMEDY
+def test_check_is_read_from_its_published_strings():
+    assert Check.model_validate(without_internal_fields(CHECK.model_dump(mode="json"))) == CHECK
 
 
 @pytest.mark.parametrize("failure", [Failure(cause="it is wrong", remedies=[REMEDY]), Refusal.by([CHECK])])
@@ -60,10 +59,6 @@ def test_a_hold_has_each_command_on_a_line_of_its_own(failure):
     lines = as_reason(held(failure, ["the member is removed"])).splitlines()
     start = lines.index("change etcd's script:")
     assert lines[start + 1 : start + 3] == COMMANDS
-
-
-def test_joining_the_lines_of_a_remedy_gives_the_original_text():
-    assert one_line("\n".join(clauses(str(REMEDY)))) == str(REMEDY)
 
 
 @pytest.mark.parametrize("terminal", [False, True])

@@ -1,4 +1,4 @@
-"""Each medium shows a failure from its value, and searches only the texts of earlier releases for commands."""
+"""Each medium shows a failure from its value, and searches no text for commands."""
 
 import io
 import json
@@ -14,7 +14,6 @@ from replace_etcd.cli.render.audit import print_details
 from replace_etcd.cli.render.plan import print_checks
 from replace_etcd.cli.render.progress import Narrator, ProgressView
 from replace_etcd.cli.render.replacements import print_ending, print_taken_over
-from replace_etcd.models import stored_texts
 from replace_etcd.models.audit import EventKind
 from replace_etcd.models.commands import Kubectl, ours
 from replace_etcd.models.failure import Failure
@@ -39,7 +38,7 @@ FAILURE = Failure(
     step="promote_member", cause="etcd-1 crashes", said=SAID, findings=["etcd-2 is slow"], remedies=[REMEDY]
 )
 SITUATION = situations.after(FAILURE, "abandoned by ann: kubectl delete ns b")
-STEP = Step(name="promote_member", started_at=NOW, finished_at=NOW, attempts=1, error=str(FAILURE))
+STEP = Step(name="promote_member", started_at=NOW, finished_at=NOW, attempts=1, failure=FAILURE)
 
 
 @pytest.fixture(autouse=True)
@@ -49,18 +48,6 @@ def plugin(monkeypatch):
     invocation.current.selectors["--context"] = ["--context", "b"]
     yield
     invocation.begin(invocation.PROGRAM, [])
-
-
-@pytest.fixture
-def no_parser(monkeypatch):
-    """Fail if a text is searched for commands."""
-
-    def refuse(text):
-        assert not text
-        return []
-
-    for name in ("lines", "command"):
-        monkeypatch.setattr(stored_texts, name, refuse)
 
 
 def printed(show, *arguments, terminal=False):
@@ -74,7 +61,7 @@ def ended(situation):
     return Ending(result.outcome, "why", result)
 
 
-def test_terminal_spells_the_commands_and_leaves_quotations_alone(no_parser):
+def test_terminal_spells_the_commands_and_leaves_quotations_alone():
     first, *others = printed(print_ending, ended(SITUATION))
     assert first.endswith(" failed: etcd-1 crashes:")
     assert others == [
@@ -86,17 +73,17 @@ def test_terminal_spells_the_commands_and_leaves_quotations_alone(no_parser):
     ]
 
 
-def test_words_of_a_person_are_no_command_in_a_run_that_has_not_failed(no_parser):
+def test_words_of_a_person_are_no_command_in_a_run_that_has_not_failed():
     lines = printed(print_ending, ended(Situation.of("", stays=["stopped by ann: kubectl delete ns b"])))
     assert lines == ["left incomplete: stopped by ann: kubectl delete ns b"]
 
 
-def test_retried_step_shows_its_remedy_once(no_parser):
+def test_retried_step_shows_its_remedy_once():
     def watch(console):
         progress = Progress(
             phase=Phase.REJOINING,
             current="a_step",
-            steps=[STEP.model_copy(update={"failure": FAILURE})],
+            steps=[STEP],
         )
         view = ProgressView(Narrator(console), workflow_id="replace-etcd.a")
         for _ in range(2):
@@ -105,18 +92,20 @@ def test_retried_step_shows_its_remedy_once(no_parser):
     assert [line for line in printed(watch, terminal=True) if line.startswith("  kubectl")] == SPELLED
 
 
-def test_stored_run_has_whole_commands_in_this_spelling():
+def test_situation_without_structure_is_shown_as_it_was_stored():
     stored = without_internal_fields(SITUATION.model_dump(mode="json"))
     stored |= {"cause": "etcd-1 crashes", "stays": [f"left in place: a cordon; {REMEDY}"]}
     lines = printed(print_ending, ended(Situation.model_validate(stored)))
-    assert [line for line in lines if "kubectl" in line] == [*SPELLED, *SPELLED]
+    assert lines[1:] == [
+        *stored["stays"],
+        "next: uncordon the node:",
+        *(f"  {each}" for each in REMEDY.commands),
+    ]
 
 
-@pytest.mark.parametrize("is_stored", [False, True])
-def test_take_over_shows_the_commands_for_what_is_left(is_stored, capsys):
+def test_take_over_shows_the_commands_for_what_is_left(capsys):
     left = Failure(cause="a cordon", remedies=[REMEDY])
-    leftovers = [] if is_stored else [left]
-    print_taken_over(Restored.model_construct(reason="taken over", left=[str(left)], leftovers=leftovers))
+    print_taken_over(Restored.model_construct(reason="taken over", leftovers=[left]))
     assert capsys.readouterr().out.splitlines() == [
         "taken over",
         "left: a cordon",
@@ -125,9 +114,9 @@ def test_take_over_shows_the_commands_for_what_is_left(is_stored, capsys):
     ]
 
 
-def test_audit_shows_the_reason_of_a_take_over_as_text(no_parser, capsys):
+def test_audit_shows_the_reason_of_a_take_over_as_text(capsys):
     failure = Failure(cause="taken over by ann: kubectl delete ns b", remedies=[REMEDY])
-    found = {"typed_failure": failure.model_dump(mode="json")}
+    found = {"internal:failure": failure.model_dump(mode="json")}
     end = Run().event(EventKind.INTERRUPTED, Outcome.INTERRUPTED, reason=str(failure), found=found)
     print_details(details_of([end]))
     assert [line for line in capsys.readouterr().out.splitlines() if "kubectl" in line] == [
@@ -136,14 +125,14 @@ def test_audit_shows_the_reason_of_a_take_over_as_text(no_parser, capsys):
     ]
 
 
-def test_refusal_has_a_line_for_each_statement(no_parser):
+def test_refusal_has_a_line_for_each_statement():
     check = Check.refuse("pods", ["a is down", "b is down"], REMEDY)
     lines = [line.strip() for line in printed(print_checks, [check], terminal=True)]
     assert lines[:3] == ["refuse  pods: a is down", "b is down", "Uncordon the node:"]
     assert lines[3:] == [each.strip() for each in SPELLED]
 
 
-def test_page_quotes_the_tool_and_lists_the_remedies(no_parser):
+def test_page_quotes_the_tool_and_lists_the_remedies():
     html = page.environment().get_template("parts.html").module.situation(SITUATION, "Outcome")
     happened, to_do = html.split("What is left to do")
     assert f"<blockquote>{SAID}</blockquote>" in happened
@@ -152,13 +141,13 @@ def test_page_quotes_the_tool_and_lists_the_remedies(no_parser):
     assert all(f'<pre class="command">{each}</pre>' in to_do for each in REMEDY.commands)
 
 
-def test_web_ui_quotes_the_tool(no_parser):
+def test_web_ui_quotes_the_tool():
     progress = Progress(phase=Phase.DONE, situation=SITUATION)
     lines = web_ui.details("w", ReplacementRequest(user_cluster="a"), None, progress).splitlines()
     assert {f"> {SAID}", "etcd-2 is slow", *REMEDY.commands} <= set(lines)
 
 
-def test_chat_quotes_the_tool(no_parser):
+def test_chat_quotes_the_tool():
     notice = Notice(
         key="k", event="held", at=NOW, workflow_id="w", run_id="r", user_cluster="a", situation=SITUATION
     )

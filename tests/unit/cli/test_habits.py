@@ -17,7 +17,7 @@ from replace_etcd.cli.app import COMMANDS, _LazyCommands, app, kubectl_app
 from replace_etcd.cli.exits import CliError
 from replace_etcd.cli.options import parse_time
 from replace_etcd.cli.wording import line_of, spelled, text_of
-from replace_etcd.models.commands import Kubectl, ours
+from replace_etcd.models.commands import Kubectl, ShellLine, ours
 from replace_etcd.models.remedy import Remedy
 
 KUBECONFIG = {
@@ -226,8 +226,7 @@ def test_option_that_would_be_ignored_is_refused(line, words, monkeypatch):
 def test_printed_command_reaches_the_same_cluster(received, line, printed):
     received(line)
     command = ours("start", user_cluster="x")
-    stored = Remedy(sentence="run", commands=[str(command)])
-    assert spelled(Remedy.of("run", command)).commands == spelled(stored).commands == [printed]
+    assert spelled(Remedy.of("run", command)).commands == [printed]
     mention = f"ann wrote: {command}; "
     assert text_of([mention, command]) == mention + printed
     assert received(printed.replace("replace-etcd ", ""))["user_cluster"] == "x"
@@ -265,8 +264,8 @@ def test_printed_kubectl_command_reaches_the_same_cluster(received, command):
     received("kubectl status -n x --context b --kubeconfig 'my file'")
     printed = str(command).replace("kubectl", "kubectl --kubeconfig 'my file' --context b")
     assert line_of(command) == printed
-    stored = Remedy(sentence="run", commands=[f'{command} && echo "$({command})"'])
-    assert spelled(stored).commands == [f'{printed} && echo "$({printed})"']
+    remedy = Remedy.of("run", ShellLine(parts=[command, ' && echo "$(', command, ')"']))
+    assert spelled(remedy).commands == [f'{printed} && echo "$({printed})"']
 
 
 @pytest.mark.parametrize("typed", ["--token hunter2", "--token=hunter2"])

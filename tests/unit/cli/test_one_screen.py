@@ -14,9 +14,9 @@ from replace_etcd.cli.render.progress import Narrator, ProgressView
 from replace_etcd.cli.render.replacements import print_ending, print_failed_replicas, print_steps
 from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.models.data_volume import EmptyDir, HostPath
-from replace_etcd.models.ending import Quotation
+from replace_etcd.models.ending import Refusal
 from replace_etcd.models.etcd_diagnosis import Cure, EtcdDiagnosis
-from replace_etcd.models.failed_replicas import NONE_FOUND, FailedReplica, FailedReplicasResult, Stage
+from replace_etcd.models.failed_replicas import NONE_FOUND, FailedReplica, FailedReplicasResult
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.in_words import in_words
 from replace_etcd.models.overview import changes_of
@@ -24,6 +24,7 @@ from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import NOTHING_TO_REPLACE, TAKE_SNAPSHOT, Check, DrainedPod, Resume, Verdict
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.result import Outcome, Progress, ReplacementResult, Snapshot, Step
+from replace_etcd.models.situation import Situation
 from replace_etcd.preflight.actions import with_new_volume
 from replace_etcd.preflight.facts import Manifest
 from replace_etcd.preflight.procedures.in_place import PlannedInPlace
@@ -127,17 +128,20 @@ def test_changes_name_the_objects_of_each_shape(target, resume, said, not_said):
     assert not re.search(not_said, changes)
 
 
-HELD = Progress(phase=Phase.HELD, waiting_for="resolve", reason=f"it failed; {REMEDY}", choices=["abort"])
+HELD = Progress(phase=Phase.HELD, waiting_for="resolve", situation=Situation.of(REPORT), choices=["abort"])
+AS_REFUSED = after(Refusal.by([REFUSAL]))
 RUNNING = Progress(phase=Phase.REJOINING, current="wait_for_voter", current_since=NOW)
 
 
 @pytest.mark.parametrize(
     "show",
     [
-        lambda console: print_ending(console, ending(Outcome.REFUSED, refusal(REFUSED), plan=REFUSED)),
-        lambda console: print_ending(console, ending(Outcome.ROLLED_BACK, f"{refusal(REFUSED)}; restored")),
-        lambda console: print_ending(console, ending(Outcome.REPLACED, left=[str(REMEDY)])),
-        lambda console: watch(console, HELD.model_copy(update={"steps": [step(error=str(REMEDY))]})),
+        lambda console: print_ending(
+            console, ending(Outcome.REFUSED, "no", plan=REFUSED, situation=AS_REFUSED)
+        ),
+        lambda console: print_ending(console, ending(Outcome.ROLLED_BACK, situation=AS_REFUSED)),
+        lambda console: print_ending(console, ending(Outcome.REPLACED, leftovers=[REPORT])),
+        lambda console: watch(console, HELD.model_copy(update={"steps": [step(failure=REPORT)]})),
         lambda console: watch(
             console, RUNNING, RUNNING, attempt=AttemptStatus(1, words=str(REPORT), report=REPORT)
         ),
@@ -154,12 +158,11 @@ def test_command_in_a_sentence_is_not_wrapped():
     assert "`replace-etcd plan --user-cluster a`" in lines
 
 
-@pytest.mark.parametrize("is_stored", [False, True])
-def test_truncated_command_is_not_printed(is_stored):
+def test_truncated_command_is_not_printed():
     row = FailedReplica(user_cluster="a", stateful_set="etcd")
     why = Failure(cause="x" * 240, remedies=[REMEDY])
-    row.end(Outcome.REFUSED, Quotation(str(why), None) if is_stored else why, NOW)
-    lines = [*shown(print_failed_replicas, [row]), *shown(print_ending, ending(Outcome.REFUSED, row.reason))]
+    row.end(Outcome.REFUSED, why, NOW)
+    lines = [*shown(print_failed_replicas, [row]), *shown(print_steps, [row.as_step()])]
     assert "kubectl" not in "".join(lines)
     assert "  replace-etcd plan --user-cluster a" in lines
 
@@ -190,10 +193,8 @@ def test_objects_are_described_without_the_notation_of_python():
 
 
 @pytest.mark.parametrize("remedy", [NOTHING_TO_REPLACE, "the member has recovered: nothing to replace"])
-@pytest.mark.parametrize("is_stored", [False, True])
-def test_plan_for_a_recovered_member_is_good_news(remedy, is_stored):
-    stored = Check(name="silent", verdict=Verdict.REFUSE, evidence="it answers", remedy=remedy)
-    check = stored if is_stored else Check.needless("silent", "it answers", remedy)
+def test_plan_for_a_recovered_member_is_good_news(remedy):
+    check = Check.needless("silent", "it answers", remedy)
     plan = REFUSED.model_copy(update={"checks": [check]})
     assert shown(print_ending, ending(Outcome.REFUSED, refusal(plan), plan=plan)) == [remedy]
     both = plan.model_copy(update={"checks": [*plan.checks, REFUSAL]})
@@ -201,7 +202,7 @@ def test_plan_for_a_recovered_member_is_good_news(remedy, is_stored):
 
 
 def test_rollback_for_a_recovered_member_is_good_news():
-    steps = [step(error="member kube-etcd-1 (b1) answers again")]
+    steps = [step(failure=Failure(cause="it answers again", recovered_member="kube-etcd-1"))]
     lines = shown(print_steps, steps) + shown(print_ending, ending(Outcome.ROLLED_BACK, "why", steps=steps))
     assert lines[0].startswith("done")
     assert (
@@ -215,9 +216,9 @@ def test_rollback_for_a_recovered_member_is_good_news():
     [(Outcome.REPLACED, "2 recovered"), (Outcome.REFUSED, "2 recovered"), (Outcome.REFUSED, NONE_FOUND)],
 )
 def test_node_whose_members_have_recovered_is_good_news(outcome, reason):
-    row = FailedReplica(user_cluster="a", stateful_set="etcd", replica="etcd-1", stage=Stage.RECOVERED)
-    row.reason = "it serves again; refused by the preflight"  # as release 0.4.0 has stored it
-    result = FailedReplicasResult(outcome=outcome, reason=reason)
+    row = FailedReplica(user_cluster="a", stateful_set="etcd", replica="etcd-1")
+    row.recover("it serves again; refused by the preflight", NOW)
+    result = FailedReplicasResult(outcome=outcome, reason=reason, is_good_news=True)
     lines = shown(print_failed_replicas, [row]) + shown(print_steps, [row.as_step()])
     assert ["etcd-1 has recovered" in line and "refused" not in line for line in lines] == [True, True]
     assert shown(print_ending, Ending(outcome, reason, result)) == [f"nothing is to be replaced: {reason}"]

@@ -16,12 +16,12 @@ from temporalio.converter import DataConverter
 
 from replace_etcd.cli.render.progress import Narrator, ProgressView
 from replace_etcd.cli.render.replacements import print_steps
+from replace_etcd.models.commands import Kubectl
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.result import Overview, Progress, Step
-from replace_etcd.models.stored_failures import failure_in_reason
 from replace_etcd.runs import situations
 from replace_etcd.runtime.waiting import SilenceTimer
 from replace_etcd.temporal.replacements import AttemptStatus, attempt, progress_and_attempt
@@ -80,7 +80,9 @@ def test_idle_steps_and_our_locks_are_printed_only_if_verbose_or_failed() -> Non
     progress = Progress(phase=Phase.STOPPING, steps=[lock, idle])
     assert Screen().show(progress) == ""
     assert len(Screen(verbose=True).show(progress).splitlines()) == 2
-    failed = Progress(phase=Phase.STOPPING, steps=[lock.model_copy(update={"error": "forbidden"})])
+    failed = Progress(
+        phase=Phase.STOPPING, steps=[lock.model_copy(update={"failure": Failure(cause="forbidden")})]
+    )
     assert "failed locking etcd" in Screen().show(failed)
 
 
@@ -308,7 +310,7 @@ def test_a_long_note_takes_one_line_of_a_terminal() -> None:
 def test_step_names_are_shown_only_with_verbose():
     restoring = Progress(phase=Phase.RESTORING, steps=[step("restore_initial_cluster_state", note="new")])
     plain = Screen().show(restoring)
-    assert ("putting --initial-cluster-state back to new" in plain, "restore_" in plain) == (True, False)
+    assert ("putting --initial-cluster-state back" in plain, "restore_" in plain) == (True, False)
     assert "done   restore_initial_cluster_state" in Screen(verbose=True).show(restoring)
 
 
@@ -336,10 +338,11 @@ def test_continued_run_prints_only_its_new_steps():
 
 
 def test_hold_says_how_etcd_is_then_its_cause_then_the_remedy():
-    error = "add_member: the volume is full; it has 0 bytes; enlarge it: kubectl -n a edit pvc data"
-    told = situations.held(failure_in_reason(error), ["the member is removed"]).model_copy(
-        update={"state": "2 of 2 voters"}
+    enlarge = Remedy.of("enlarge it", Kubectl(namespace="a", words=["edit", "pvc", "data"]))
+    error = Failure(
+        step="add_member", cause="the volume is full", findings=["it has 0 bytes"], remedies=[enlarge]
     )
+    told = situations.held(error, ["the member is removed"]).model_copy(update={"state": "2 of 2 voters"})
     assert Screen().show(Progress(phase=Phase.HELD, waiting_for="resolve", situation=told)).splitlines() == [
         "2 of 2 voters",
         "held, waits for a decision: adding the new member failed: the volume is full",

@@ -4,7 +4,7 @@ import pytest
 
 from replace_etcd.etcd.histories import shown_key
 from replace_etcd.etcd.key_counts import KeyCounts
-from replace_etcd.models.stored_texts import clauses, is_command
+from tests.support.remedies.commands import command_lines
 
 
 @pytest.mark.parametrize(
@@ -25,4 +25,4 @@ def test_keys_are_counted_by_their_directories(keys, expected):
 )
 def test_key_is_never_shown_as_a_command(key):
     for text in (shown_key(key), str(KeyCounts([key]))):
-        assert (clauses(text), is_command(text)) == ([text], False)
+        assert (text.isprintable(), command_lines(text)) == (True, [])

@@ -69,7 +69,11 @@ def test_other_programs_get_only_the_released_fields():
     assert without_internal_fields([document]) == [
         {"sentence": "delete it", "commands": [str(DELETE)], "afterwards": "then start again"}
     ]
-    assert [*Remedy.model_json_schema()["properties"]] == ["sentence", "commands", "afterwards"]
+    assert [*Remedy.model_json_schema(mode="serialization")["properties"]] == [
+        "sentence",
+        "commands",
+        "afterwards",
+    ]
 
 
 @pytest.mark.parametrize(

@@ -5,7 +5,6 @@ from datetime import UTC, datetime
 from replace_etcd.models.failed_replicas import FailedReplica, FailedReplicasResult
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.plan import Check
-from replace_etcd.models.recovered import is_good_news, news_of_result, news_of_step
 from replace_etcd.models.result import Outcome, Step
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
@@ -13,21 +12,21 @@ NOW = datetime(2026, 1, 1, tzinfo=UTC)
 
 def test_check_is_good_news_only_if_it_is_marked():
     marked = Check.needless("silent", "it answers", "in other words")
-    assert is_good_news(Check.model_validate_json(marked.model_dump_json()))
-    assert not is_good_news(Check.refuse("silent", "it answers", "in other words"))
+    assert Check.model_validate_json(marked.model_dump_json()).is_good_news
+    assert not Check.refuse("silent", "it answers", "in other words").is_good_news
 
 
 def test_step_names_the_member_of_its_failure():
     failure = Failure(cause="in other words", recovered_member="etcd-1")
     step = Step(name="a", started_at=NOW, finished_at=NOW, attempts=0, error=str(failure))
-    assert news_of_step(step) == ""
-    assert news_of_step(step.model_copy(update={"failure": failure})) == "etcd-1 has recovered by itself"
+    assert step.recovery_news == ""
+    assert step.model_copy(update={"failure": failure}).recovery_news == "etcd-1 has recovered by itself"
 
 
 def test_replica_among_many_names_the_changes_that_are_left():
     row = FailedReplica(user_cluster="a", stateful_set="etcd", replica="etcd-1")
     row.recover("in other words", NOW, [Failure(cause="node-1 stays cordoned")])
-    assert news_of_step(row.as_step()) == (
+    assert row.as_step().recovery_news == (
         "etcd-1 has recovered, and needs no replacement;"
         " the changes of this run are rolled back, but: node-1 stays cordoned"
     )
@@ -35,6 +34,6 @@ def test_replica_among_many_names_the_changes_that_are_left():
 
 def test_run_of_many_replicas_is_good_news_only_if_it_is_marked():
     result = FailedReplicasResult(outcome=Outcome.REFUSED, reason="in other words")
-    assert news_of_result(result) == ""
+    assert result.recovery_news == ""
     marked = result.model_copy(update={"is_good_news": True})
-    assert news_of_result(marked) == "nothing is to be replaced: in other words"
+    assert marked.recovery_news == "nothing is to be replaced: in other words"

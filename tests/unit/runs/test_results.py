@@ -3,12 +3,12 @@
 import pytest
 
 from replace_etcd.models import writes
+from replace_etcd.models.account import account_of
 from replace_etcd.models.ending import Restoration
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.notice import event_in_words
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.result import EtcdNow, Outcome
-from replace_etcd.models.shown_values import account_of
 from replace_etcd.models.situation import Situation
 from replace_etcd.runs.situations import after, held, with_health
 from tests.support.remedies.form import faults_of

@@ -315,8 +315,7 @@ class Run:
         fields = {
             key: value for key, (value, field) in stored_fields(input).items() if value != field.default
         }
-        for key in ("typed_excerpt", "request"):
-            fields.pop(key, None)
+        fields.pop("request", None)
         context = {}
         if target := fields.pop("pins", None) or fields.pop("target", None):
             if target != self._last.get("target", self.target):

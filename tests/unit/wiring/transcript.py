@@ -9,7 +9,7 @@ from functools import cache
 from pathlib import Path
 from types import SimpleNamespace
 
-from pydantic import BaseModel
+from pydantic import AliasChoices, BaseModel
 
 from replace_etcd.etcd.etcdctl import MemberStatus
 from replace_etcd.kubernetes.cluster import Kind
@@ -29,10 +29,8 @@ LEFT_OUT = {
     "finished_at",
     "made_at",
     "attempts",
-    "typed_excerpt",
-    "typed_left",
-    "typed_words",
-    "typed_failure",
+    "internal:what_was_done",
+    "internal:failure",
 }
 
 
@@ -45,9 +43,14 @@ class Named(SimpleNamespace):
 
 def stored_fields(model):
     """Return the fields by their stored names, which no renaming changes."""
-    return {
-        each.alias or name: (getattr(model, name), each) for name, each in type(model).model_fields.items()
-    }
+    fields = type(model).model_fields.items()
+    stored = {each.serialization_alias or name: (getattr(model, name), each) for name, each in fields}
+    # A published string stands for the structure from which it is computed.
+    for _, each in fields:
+        if isinstance(each.validation_alias, AliasChoices) and each.serialization_alias:
+            value, _ = stored.pop(each.serialization_alias)
+            stored[each.validation_alias.choices[2]] = (value, each)
+    return stored
 
 
 def brief(value, known=None, fields=()):  # noqa: PLR0911, PLR0912 - one case for each kind of value
@@ -85,7 +88,7 @@ def brief(value, known=None, fields=()):  # noqa: PLR0911, PLR0912 - one case fo
         case MemberStatus():
             return f"status of {value.member_id}"
         case Snapshot():
-            return value.path + " (in doubt)" * ("typed_is_in_doubt" in value.model_dump(by_alias=True))
+            return value.path + " (in doubt)" * ("internal:is_in_doubt" in value.model_dump(by_alias=True))
         case Edit():
             return f"{value.path[-1]} to {brief(value.after)}"
         case Repair() if hasattr(known, "repair") and known.repair:

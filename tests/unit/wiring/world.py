@@ -64,7 +64,7 @@ ROUTINE = {
     "attempt_number",
     "generation",
     "by_hand",
-    "typed_excerpt",
+    "internal:reasons",
 }
 UNLISTED = {"replace", "EtcdWatch.describe", "EtcdWatch.explained"}
 REPETITIONS = 4

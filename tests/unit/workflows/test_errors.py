@@ -72,17 +72,12 @@ def test_remedy_of_an_earlier_attempt_stays_a_remedy():
 
 
 @pytest.mark.parametrize(
-    "details", [[], [{"cause": "new", "remedies": [{"typed_commands": [{"kind": "new"}]}]}]]
+    "details",
+    [[], [{"cause": "new", "remedies": [{"internal:advice": {"steps": [{"words": [{"kind": "new"}]}]}}]}]],
 )
-def test_message_is_read_if_another_release_has_sent_no_details_or_unknown_ones(details):
+def test_message_without_readable_details_stays_one_statement(details):
     message = "it is full; it has 0 bytes; enlarge it: kubectl -n a edit pvc data; then wait"
-    failure = failure_of(ApplicationError(message, *details))
-    assert (failure.statements, str(failure)) == (["it is full", "it has 0 bytes"], message)
-    assert [each.commands for each in failure.remedies] == [["kubectl -n a edit pvc data"], []]
-
-
-def test_recovered_member_is_recognised_in_the_message_of_an_earlier_release():
-    assert failure_of(ApplicationError("member etcd-1 (b1) answers again")).recovered_member == "etcd-1"
+    assert failure_of(ApplicationError(message, *details)) == Failure(cause=message)
 
 
 def test_remedy_of_the_last_heartbeat_stays_a_remedy():

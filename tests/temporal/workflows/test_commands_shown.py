@@ -1,7 +1,6 @@
-"""Runs of this release reach the terminal and the pages as values: the parsers of `compat` serve only stored runs."""
+"""A run reaches the terminal and the pages as values, so only the commands of its remedies are offered."""
 
 import asyncio
-import inspect
 import io
 from datetime import UTC, datetime, timedelta
 
@@ -17,7 +16,6 @@ from replace_etcd.cli.render.audit import print_details
 from replace_etcd.cli.render.etcd_clusters import print_survey
 from replace_etcd.cli.render.progress import Narrator, ProgressView
 from replace_etcd.cli.render.replacements import print_ending, print_failed_replicas, print_steps
-from replace_etcd.models import stored_failures, stored_news, stored_texts
 from replace_etcd.models.commands import Kubectl, ours
 from replace_etcd.models.discovery import HostedEtcd
 from replace_etcd.models.errors import NoProgress, PreconditionFailed
@@ -53,13 +51,7 @@ REFUSED = PreflightResult(plan=PLAN.model_copy(update={"target": None, "checks":
 
 
 @pytest.fixture(autouse=True)
-def plugin_without_parsers(monkeypatch):
-    def refuse(*arguments):
-        raise AssertionError(f"a text of this release is parsed: {arguments}")
-
-    for module in (stored_texts, stored_failures, stored_news):
-        for name, _ in inspect.getmembers(module, inspect.isfunction):
-            monkeypatch.setattr(module, name, refuse)
+def plugin(monkeypatch):
     monkeypatch.setenv("REPLACE_ETCD_CONTEXT", "b")
     monkeypatch.setenv("COLUMNS", "300")
     invocation.begin(invocation.KUBECTL, [])
@@ -130,9 +122,8 @@ async def test_hold_and_its_end(scripted):
     await run.execute_update("resolve", {"choice": "abandon", "by": "ann"})
     assert QUOTED in await end_of(scripted, run)
     for name in ("note_hold", "close_replacement_record"):
-        start, end = script.inputs[name]["typed_excerpt"]
-        prose = script.inputs[name]["reason"][start:end]
-        assert (LOG in prose, prose.rstrip(": ").endswith(REMEDY.sentence)) == (True, True)
+        prose, *_ = script.inputs[name]["internal:reasons"]["reason"]["parts"]
+        assert (LOG in prose, prose.rstrip(": \n").endswith(REMEDY.sentence)) == (True, True)
 
 
 async def test_rollback_that_leaves_something(scripted):
