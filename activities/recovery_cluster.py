@@ -4,8 +4,6 @@ The members are observed again after a hold or an interruption, because the targ
 recovered cluster is verified before its clients are started.
 """
 
-import asyncio
-import time
 from dataclasses import replace
 from datetime import timedelta
 
@@ -53,6 +51,7 @@ from replace_etcd.recovery.restore import verdicts
 from replace_etcd.recovery.volumes.pod import is_over, recovery_pod_name
 from replace_etcd.runs.situations import remedy_to_diagnose
 from replace_etcd.runtime.gather import gather
+from replace_etcd.runtime.polling import polls
 from replace_etcd.steps.step import MONTH, report_progress, step
 
 START_SECONDS = 300.0
@@ -193,8 +192,8 @@ class RecoveryVerificationActivities(RecoveryActivities):
         """Wait for the members. Return their health, and the target with the `etcdctl` options that have worked."""
         # `refusals` ends the wait if Kubernetes keeps refusing to create a pod. `watch` says why members are down.
         refusals, watch = Refusals(), EtcdWatch(self._tools, target)
-        deadline = time.monotonic() + START_SECONDS + self._tools.seconds_to_read(target.user_cluster)
-        while True:
+        seconds = START_SECONDS + self._tools.seconds_to_read(target.user_cluster)
+        async for report in polls(seconds, PAUSE_SECONDS, report_progress):
             objects = await read_objects(self._tools, await read_stateful_set(self._tools, target))
             objects = replace(objects, etcdctl=target.etcdctl)
             running = [member.name for member in objects.members if member.is_running]
@@ -209,14 +208,12 @@ class RecoveryVerificationActivities(RecoveryActivities):
                     return target, asked.health
             await refusals.observe(self._tools, objects.stateful_set, objects.pods, target.member_pods)
             refusals.raise_if_lasting()
-            if time.monotonic() > deadline:
-                raise NoProgress(verdicts.why_no_leader(diagnose(await observe(self._tools, objects))))
-            report_progress(
+            report(
                 await watch.describe(
                     f"{len(running)} of {len(target.members)} members run; waiting until all follow one leader"
                 )
             )
-            await asyncio.sleep(PAUSE_SECONDS)
+        raise NoProgress(verdicts.why_no_leader(diagnose(await observe(self._tools, objects))))
 
     async def _verify_by_logs(self, target: RecoveryTarget, health: ClusterHealth) -> Verified:
         """Verify only the cluster ID in the logs, because the members deny even their status to the pods' `etcdctl`."""

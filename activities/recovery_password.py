@@ -9,8 +9,6 @@ A chart's preStop hook leaves a *marker* on the volume, which says that the memb
 then delete the data, so the marker is deleted before a stopped member starts again.
 """
 
-import asyncio
-import time
 from collections.abc import AsyncIterator, Collection
 from dataclasses import replace
 from datetime import timedelta
@@ -90,6 +88,7 @@ from replace_etcd.recovery.volumes.root_password import (
 )
 from replace_etcd.recovery.volumes.volume import MemberVolume
 from replace_etcd.runtime.gather import gather
+from replace_etcd.runtime.polling import polls
 from replace_etcd.steps.step import FIRST, MONTH, report_progress, step
 
 START_SECONDS = 360.0
@@ -401,8 +400,8 @@ class RecoveryPasswordActivities(_PasswordActivities):
     async def _until_answered(self, target: RecoveryTarget, pods: Collection[str]) -> dict[str, Login]:
         """Wait until each pod answers its own login, cannot be created, or the time is up. Return the answers."""
         refusals, watch = Refusals(), EtcdWatch(self._tools, target)
-        deadline = time.monotonic() + START_SECONDS + self._tools.seconds_to_read(target.user_cluster)
-        while True:
+        seconds = START_SECONDS + self._tools.seconds_to_read(target.user_cluster)
+        async for report in polls(seconds, PAUSE_SECONDS, report_progress):
             objects = await self._read_objects(target)
             running = [pod for pod in pods if objects.member(pod).is_running]
             # Find the options of etcdctl again, because the plan may have chosen them while no member was running.
@@ -415,7 +414,7 @@ class RecoveryPasswordActivities(_PasswordActivities):
             logins = dict.fromkeys(pods, Login.UNANSWERED) | answers
             waiting = pods_with(logins, Login.UNANSWERED)
             await refusals.observe(self._tools, objects.stateful_set, objects.pods, waiting)
-            if {*waiting} <= {*refusals.lasting} or time.monotonic() > deadline:
-                return logins
-            report_progress(await watch.describe(f"waiting until etcd serves in {', '.join(waiting)}"))
-            await asyncio.sleep(PAUSE_SECONDS)
+            if {*waiting} <= {*refusals.lasting}:
+                break
+            report(await watch.describe(f"waiting until etcd serves in {', '.join(waiting)}"))
+        return logins

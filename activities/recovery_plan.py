@@ -5,8 +5,6 @@ the examination may still choose another procedure. If the members deny their st
 client Pod. `confirm_recovery_plan` plans again, and refuses if the approval does not cover the new plan.
 """
 
-import asyncio
-import time
 from contextlib import AsyncExitStack
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
@@ -98,6 +96,7 @@ from replace_etcd.recovery.selection import (
 )
 from replace_etcd.recovery.target import plan_target
 from replace_etcd.runs.situations import remedy_to_diagnose, remedy_to_fetch_snapshot
+from replace_etcd.runtime.polling import polls
 from replace_etcd.steps.step import MONTH, report_progress, step
 from replace_etcd.steps.toolbox import Toolbox
 from replace_etcd.temporal.runs import Chain
@@ -360,12 +359,14 @@ class RecoveryConfirmationActivities(RecoveryActivities):
         """Return why the approval no longer applies, or else the members that serve. No volume is examined."""
         if input.resume:
             return PlanConfirmed(refusals=await self._against_continuation(input))
-        deadline = time.monotonic() + (RESTART_SECONDS if input.has_begun else SETTLE_SECONDS)
-        while refusals := await self._refusals(input):
-            if time.monotonic() > deadline:
-                return PlanConfirmed(refusals=refusals, note=refusals[0].evidence)
-            report_progress(f"observing again: {refusals[0].evidence}")
-            await asyncio.sleep(PAUSE_SECONDS)
+        async for report in polls(
+            RESTART_SECONDS if input.has_begun else SETTLE_SECONDS, PAUSE_SECONDS, report_progress
+        ):
+            if not (refusals := await self._refusals(input)):
+                break
+            report(f"observing again: {refusals[0].evidence}")
+        else:
+            return PlanConfirmed(refusals=refusals, note=refusals[0].evidence)
         etcd = await self._survivors.health_now(input.target)
         served = [pod for pod in input.target.member_pods if pod not in etcd.failed]
         return PlanConfirmed(served=served, note="the plan is the same")

@@ -5,10 +5,8 @@ idempotency key: the key is claimed before the start, and is written into the ru
 or gets no response from Temporal, the next request with that key takes over the claim and finds the run by its memo.
 """
 
-import asyncio
 import hashlib
 import json
-import time
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
@@ -23,6 +21,7 @@ from replace_etcd.api.services import Services, temporal_errors
 from replace_etcd.audit.store import AuditUnavailable, KeyConflict, KeyEntry
 from replace_etcd.models import kinds
 from replace_etcd.models.audit import AuditEvent, EventKind
+from replace_etcd.runtime.polling import polls
 from replace_etcd.temporal import replacements, stalls
 from replace_etcd.temporal.admin_clusters import prefix_of
 from replace_etcd.temporal.any_id import describe, literal
@@ -136,8 +135,7 @@ async def _start_once(services: Services, request: replacements.Request, key: Ke
 
 async def _claim(services: Services, key: Key, workflow_id: str) -> KeyEntry:
     """Claim the key, or return the run that it has started; wait while another process is starting that run."""
-    deadline = time.monotonic() + OTHER_START_TIMEOUT_SECONDS
-    while True:
+    async for _ in polls(OTHER_START_TIMEOUT_SECONDS, POLL_SECONDS):
         try:
             claim = await services.audit.ask(
                 lambda store: store.claim(key.text, key.owner, key.digest, workflow_id)
@@ -151,10 +149,8 @@ async def _claim(services: Services, key: Key, workflow_id: str) -> KeyEntry:
             ) from None
         if claim.is_ours or claim.run_id is not None:
             return claim
-        if time.monotonic() > deadline:
-            why = "another request with this key is still being handled"
-            raise Problem(409, "under-way", why, headers={"Retry-After": "5"})
-        await asyncio.sleep(POLL_SECONDS)
+    why = "another request with this key is still being handled"
+    raise Problem(409, "under-way", why, headers={"Retry-After": "5"})
 
 
 async def _start_claimed(

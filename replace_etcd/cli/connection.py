@@ -31,6 +31,7 @@ from replace_etcd.models.request import Namespace
 from replace_etcd.models.survey import SurveyRequest
 from replace_etcd.runs.answers import about_run, user_cluster_of
 from replace_etcd.runtime.gather import first_of
+from replace_etcd.runtime.polling import polls
 from replace_etcd.runtime.waiting import waiting_for
 from replace_etcd.settings import Settings
 from replace_etcd.temporal import (
@@ -234,14 +235,14 @@ async def deleted_unless_taken(
             DeleteWorkflowExecutionRequest(namespace=client.namespace, workflow_execution=execution)
         )
 
-    deadline = time.monotonic() + TAKEN_SECONDS
     with waiting_for(f"the plan to begin in the task queue {task_queue}"):
-        # The first two events are the start of the run, and the scheduling of its first task.
-        while (await retry_during_outage(run, run.describe)).history_length <= 2:
-            if time.monotonic() > deadline:
-                await delete()
-                raise CliError(replacements.no_worker(task_queue), Exit.FAILED)
-            await asyncio.sleep(POLL_SECONDS * 5)
+        async for _ in polls(TAKEN_SECONDS, POLL_SECONDS * 5):
+            # The first two events are the start of the run, and the scheduling of its first task.
+            if (await retry_during_outage(run, run.describe)).history_length > 2:
+                break
+        else:
+            await delete()
+            raise CliError(replacements.no_worker(task_queue), Exit.FAILED)
     try:
         with waiting_for("the plan", lambda: replacements.current_step(run)):
             yield

@@ -1,7 +1,5 @@
 """Observes etcd at the end of a run, so that the outcome reports what clients see, not what the steps have done."""
 
-import asyncio
-import time
 from collections.abc import Callable, Sequence
 
 from replace_etcd.etcd.quorum import quorum
@@ -9,6 +7,7 @@ from replace_etcd.etcd.survivors import Survivors
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.recovery import Action, RecoveryTarget, Target
 from replace_etcd.models.result import EtcdNow
+from replace_etcd.runtime.polling import polls
 from replace_etcd.steps.step import report_progress
 
 ELECTION_SECONDS = 10.0
@@ -47,11 +46,10 @@ async def observe_outcome(
     members: Survivors, target: Target, missing_in: Callable[[EtcdNow], list[str]], seconds: float
 ) -> EtcdNow:
     """Poll etcd's health until no member is missing; after `seconds`, return it with the members still missing."""
-    deadline = time.monotonic() + seconds
-    while True:
+    async for report in polls(seconds, PAUSE_SECONDS, report_progress):
         etcd = await members.health_now(target)
         missing = missing_in(etcd)
-        if not missing or time.monotonic() > deadline:
-            return etcd.model_copy(update={"missing": missing})
-        report_progress(f"waiting for {', '.join(missing)} to serve")
-        await asyncio.sleep(PAUSE_SECONDS)
+        if not missing:
+            break
+        report(f"waiting for {', '.join(missing)} to serve")
+    return etcd.model_copy(update={"missing": missing})

@@ -20,6 +20,7 @@ from replace_etcd.models.errors import (
 )
 from replace_etcd.models.plan import Member
 from replace_etcd.models.target import ReplacementTarget
+from replace_etcd.runtime.polling import polls
 from replace_etcd.runtime.time_limit import OutOfTime, time_limit
 from replace_etcd.steps.step import report_progress
 
@@ -107,18 +108,14 @@ async def is_lost(survivors: Survivors, target: ReplacementTarget) -> bool:
     committed entry (https://etcd.io/docs/v3.5/learning/api_guarantees/#isolation-level-and-consistency-of-replicas).
     False if a survivor cannot be queried.
     """
-    until = time.monotonic() + LOST_SECONDS
     seconds = survivors.tools.settings.command_timeout_seconds  # the key does not exist, so no data is read
     try:
-        while True:
+        async for _ in polls(LOST_SECONDS, POLL_SECONDS):
             for survivor in target.survivors:
                 read = await survivors.run(target, survivor.pod, ["get", "replace-etcd"], seconds=seconds)
                 output_of("etcdctl get", read)
             if not is_listed(await survivors.members(target), target.member_id):
                 return False
-            if time.monotonic() > until:
-                return True
-            await asyncio.sleep(POLL_SECONDS)
     except NotSent:
         raise
     except ReplacementError as error:
@@ -126,6 +123,7 @@ async def is_lost(survivors: Survivors, target: ReplacementTarget) -> bool:
             error.failure.prefixed("the survivors cannot say whether a removal may still be applied")
         )
         return False
+    return True
 
 
 async def determine_outcome(survivors: Survivors, target: ReplacementTarget) -> SentRemoval:

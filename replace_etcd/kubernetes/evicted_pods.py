@@ -1,7 +1,5 @@
 """Observes whether the pods that a run has evicted or stopped are back, before its result says what is restored."""
 
-import asyncio
-import time
 from collections.abc import Awaitable, Callable, Sequence
 
 from replace_etcd.kubernetes.cluster import POD
@@ -13,6 +11,7 @@ from replace_etcd.models.failure import Failure
 from replace_etcd.models.record import EvictedPod
 from replace_etcd.models.recovery import Target
 from replace_etcd.models.target import ReplacementTarget
+from replace_etcd.runtime.polling import polls
 from replace_etcd.steps.step import report_progress
 from replace_etcd.steps.toolbox import Toolbox
 
@@ -24,17 +23,14 @@ async def until_back(
     tools: Toolbox, target: Target, find_down: Callable[[], Awaitable[list[Failure]]]
 ) -> list[Failure]:
     """Return what is still down after a limited wait, or that this is not known. A deleted etcd leaves nothing."""
-    deadline = time.monotonic() + RETURN_SECONDS
+    place, is_first = (target.user_cluster, target.stateful_set, target.stateful_set_uid), True
     try:
-        down = await find_down()
-        if down and await why_deleted(
-            tools, target.user_cluster, target.stateful_set, target.stateful_set_uid
-        ):
-            return []
-        while down and time.monotonic() < deadline:
-            report_progress(down[0])
-            await asyncio.sleep(PAUSE_SECONDS)
+        async for report in polls(RETURN_SECONDS, PAUSE_SECONDS, report_progress):
             down = await find_down()
+            if not down or (is_first and await why_deleted(tools, *place)):
+                return []
+            is_first = False
+            report(down[0])
     except ReplacementError as error:
         return [error.failure.prefixed("it is not known whether the stopped pods are back")]
     return down

@@ -28,6 +28,7 @@ from replace_etcd.local.state import State, state_of
 from replace_etcd.models import kinds
 from replace_etcd.models.errors import ReplacementError
 from replace_etcd.runtime import logs
+from replace_etcd.runtime.polling import polls
 from replace_etcd.runtime.token_bucket import TokenBucket
 from replace_etcd.runtime.waiting import waiting_for
 from replace_etcd.settings import Settings
@@ -240,8 +241,7 @@ async def _client_of(server: Server) -> Client:
     """Connect, and wait for the namespace: the server listens before it is ready."""
     service.encryption_keys()  # raises now for a bad key file, which the loop would retry
     runtime = logs.temporal_runtime()
-    deadline = asyncio.get_running_loop().time() + START_SECONDS
-    while True:
+    async for _ in polls(START_SECONDS, POLL_SECONDS):
         try:
             client = await service.connect(runtime, config=server.client_config)
             await client.workflow_service.describe_namespace(
@@ -249,8 +249,9 @@ async def _client_of(server: Server) -> Client:
             )
             await service.register_search_attributes(client)
         except (service.NotReady, RPCError) as error:
-            if not server.is_running or asyncio.get_running_loop().time() > deadline:
-                raise LocalError(f"the local Temporal server does not answer{server.end_of_log()}") from error
-            await asyncio.sleep(POLL_SECONDS)
+            last = error
+            if not server.is_running:
+                break
         else:
             return client
+    raise LocalError(f"the local Temporal server does not answer{server.end_of_log()}") from last

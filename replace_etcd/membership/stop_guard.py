@@ -33,6 +33,7 @@ from replace_etcd.observation.replica import now_of, recent_log
 from replace_etcd.observation.value import MemberEvidence
 from replace_etcd.recovery.planned_template import NOT_APPROVED, is_as_planned, why_options_differ
 from replace_etcd.runtime.backoff import pause_after
+from replace_etcd.runtime.polling import polls
 from replace_etcd.steps.step import report_progress
 from replace_etcd.steps.toolbox import Toolbox
 
@@ -129,12 +130,11 @@ async def until_safe_to_stop_all(tools: Toolbox, target: RecoveryTarget) -> None
 
 
 async def _until_unobstructed(obstacle: Callable[[], Awaitable[Failure | None]]) -> None:
-    began = time.monotonic()
-    while objection := await obstacle():
-        if time.monotonic() - began >= OBSTACLE_SECONDS:
-            raise CannotStart(objection)
-        report_progress(objection)
-        await asyncio.sleep(pause_after(time.monotonic() - began))
+    async for report in polls(OBSTACLE_SECONDS, pause_after, report_progress):
+        if not (objection := await obstacle()):
+            return
+        report(objection)
+    raise CannotStart(objection)
 
 
 async def _obstacle_to(tools: Toolbox, facts: StopFacts) -> Failure | None:

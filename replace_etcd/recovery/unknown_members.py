@@ -3,9 +3,6 @@
 The plan refuses such an etcd, too. But access can break after the approval, and the quorum can then return unseen.
 """
 
-import asyncio
-import time
-
 from replace_etcd.diagnosis.advice.unknown_members import objection_to_stop
 from replace_etcd.diagnosis.evidence.member_state import Gap, not_to_stop, unknown_among
 from replace_etcd.etcd.health import read_statuses
@@ -24,6 +21,7 @@ from replace_etcd.recovery.etcd_files import identity
 from replace_etcd.recovery.restore.part import restore_in
 from replace_etcd.recovery.restore.verdicts import must_have_no_new_quorum
 from replace_etcd.recovery.volumes import in_place
+from replace_etcd.runtime.polling import polls
 from replace_etcd.steps.step import report_progress
 from replace_etcd.steps.toolbox import Toolbox
 
@@ -40,8 +38,8 @@ async def until_none_may_serve_unseen(tools: Toolbox, target: RecoveryTarget) ->
     """
     if target.procedure not in (Procedure.RESTORE, Procedure.SET_PASSWORD):
         return []
-    deadline, has_waited = time.monotonic() + UNKNOWN_SECONDS, False
-    while True:
+    has_waited = False
+    async for report in polls(UNKNOWN_SECONDS, PAUSE_SECONDS, report_progress):
         running = await _running_pods(tools, target)
         health = await read_statuses(Survivors(tools), target, sorted(running), seconds=ANSWER_SECONDS)
         states = await read_states(tools, target, running, health)
@@ -53,11 +51,9 @@ async def until_none_may_serve_unseen(tools: Toolbox, target: RecoveryTarget) ->
                 statuses = without_outside_leader(target, health.statuses)
                 must_have_no_new_quorum(restore_in(target), statuses, identity.cluster_id(target))
             return [*health.silent]
-        if time.monotonic() > deadline:
-            raise PreconditionFailed(objection_to_stop(unknown))
-        report_progress(objection_to_stop(unknown))
-        await asyncio.sleep(PAUSE_SECONDS)
+        report(objection_to_stop(unknown))
         has_waited = True
+    raise PreconditionFailed(objection_to_stop(unknown))
 
 
 async def _running_pods(tools: Toolbox, target: RecoveryTarget) -> dict[str, Pod]:

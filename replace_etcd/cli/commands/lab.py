@@ -10,7 +10,6 @@ from __future__ import annotations
 import asyncio
 import shlex
 import sys
-import time
 from collections.abc import AsyncIterator, Callable
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from dataclasses import asdict
@@ -28,6 +27,7 @@ from replace_etcd.cli.options import AsJson, Fault, LabChoice
 from replace_etcd.cli.render.help import App
 from replace_etcd.cli.render.progress import Narrator
 from replace_etcd.cli.render.text import print_json
+from replace_etcd.runtime.polling import polls
 from replace_etcd.runtime.waiting import waiting_for, waiting_for_a_person
 
 if TYPE_CHECKING:
@@ -227,16 +227,16 @@ async def break_lab(
 
 async def _serves_again(lab: LabClient, name: str, *, hangs: bool) -> bool:
     """Watch the member until it serves, or has crashed twice: etcd, or a start script, repairs some damage."""
-    deadline, restarts = time.monotonic() + SURVIVAL_SECONDS, set[int]()
+    restarts = set[int]()
     with waiting_for(f"{name} to crash again"):
-        while True:
+        async for _ in polls(SURVIVAL_SECONDS, NOTICE_SECONDS):
             status = await lab.status()
             if any(member.name == name and member.healthy for member in status.members):
                 return True
             restarts |= {pod.restarts for pod in status.pods if pod.name == name}
-            if hangs or len(restarts) > CRASHES or time.monotonic() > deadline:
-                return False
-            await asyncio.sleep(NOTICE_SECONDS)
+            if hangs or len(restarts) > CRASHES:
+                break
+    return False
 
 
 async def _turn_off(lab: LabClient, node: str) -> None:

@@ -45,6 +45,7 @@ from replace_etcd.recovery.repair.plan import repair_in
 from replace_etcd.recovery.repair.state import EtcdState, read_state
 from replace_etcd.recovery.repair.verdicts import first_to_restart, must_know_members
 from replace_etcd.runtime.backoff import pause_after
+from replace_etcd.runtime.polling import polls
 from replace_etcd.steps.step import report_progress
 from replace_etcd.steps.toolbox import Toolbox
 
@@ -155,9 +156,10 @@ class Restarts:
         stuck; and for `unsettled` pods, which could not be deleted yet. It does not wait for a pod on a lost node, or
         for a pod whose creation is refused. After somebody has reverted the edit, it deletes no more pods.
         """
-        began, watch = time.monotonic(), EtcdWatch(self.tools, self.target)
-        deadline = began + seconds + self.tools.seconds_to_read(self.target.user_cluster)
-        while True:
+        watch = EtcdWatch(self.tools, self.target)
+        async for report in polls(
+            seconds + self.tools.seconds_to_read(self.target.user_cluster), _pause_after, report_progress
+        ):
             state = await read_state(self.tools, self.target)
             # During an alarm, a pod whose member has left is not restarted. Its start script would find no healthy
             # peer, and several such pods would form an empty cluster.
@@ -193,10 +195,10 @@ class Restarts:
                 # Too many pods are refused or down for a quorum, so the starting members cannot begin to serve.
                 waiting = [pod for pod in waiting if pod in missing]
             waiting = [pod for pod in waiting if pod not in refused]
-            if not waiting or time.monotonic() > deadline:
-                return state
-            report_progress(await watch.describe(f"waiting for {', '.join(waiting)}"))
-            await asyncio.sleep(max(PAUSE_SECONDS, pause_after(time.monotonic() - began)))
+            if not waiting:
+                break
+            report(await watch.describe(f"waiting for {', '.join(waiting)}"))
+        return state
 
     async def until_ready(self, seconds: float) -> None:
         """Wait a limited time until each serving member is Ready, and so keeps its name in the Service.
@@ -212,7 +214,7 @@ class Restarts:
             if not unready or state.has_alarm:
                 return
             report_progress(await watch.describe(f"waiting until {', '.join(unready)} is Ready"))
-            await asyncio.sleep(max(PAUSE_SECONDS, pause_after(time.monotonic() - began)))
+            await asyncio.sleep(_pause_after(time.monotonic() - began))
 
     @property
     def _stop(self) -> Stop:
@@ -234,7 +236,7 @@ class Restarts:
         began, watch = time.monotonic(), EtcdWatch(tools, target)
         while time.monotonic() - began < seconds + tools.seconds_to_read(target.user_cluster):
             report_progress(await watch.describe(f"waiting until {pod} runs with the pod template"))
-            await asyncio.sleep(max(PAUSE_SECONDS, pause_after(time.monotonic() - began)))
+            await asyncio.sleep(_pause_after(time.monotonic() - began))
             state = await read_state(tools, target)
             await self._create_held_back(state, [pod])
             if pod in state.pods and state.pods[pod].uid == uid:
@@ -364,3 +366,7 @@ class Restarts:
             is_final
             or time.monotonic() - self._stuck_since.setdefault(name, time.monotonic()) > STUCK_SECONDS
         )
+
+
+def _pause_after(waited: float) -> float:
+    return max(PAUSE_SECONDS, pause_after(waited))

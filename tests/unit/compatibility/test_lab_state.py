@@ -34,6 +34,8 @@ OPTIONAL_PINS = {
         "utility_node",
     ),
 }
+IMPLIED_PINS = ("learner_pod_comes_first", "member_labels")
+"""No step reads them: in place, the learner Pod always comes first."""
 OWN = "replace-etcd/"
 each_release_in_place = pytest.mark.parametrize("release", releases_with("lab/only_copy.json.xz"))
 
@@ -53,6 +55,8 @@ def test_each_record_keeps_its_optional_fields(moments):
     pins = set()
     for name, stored in moments.items():
         released = json.loads(stored["record"][RECORD])
+        for field in IMPLIED_PINS:
+            (released["pins"] or {}).pop(field, None)
         now = json.loads(record_from(stored["record"]).model_dump_json())
         assert [*changes(released, now, name, values=True)] == []
         pins.update(released["pins"] or ())

@@ -1,0 +1,25 @@
+"""The loop of a wait that asks again and again, for a limited time."""
+
+import asyncio
+import time
+from collections.abc import AsyncIterator, Callable
+from typing import Any
+
+
+async def polls(
+    seconds: float, pause: float | Callable[[float], float], report: Callable[[Any], None] | None = None
+) -> AsyncIterator[Callable[[Any], None]]:
+    """Yield at once, and again after each pause, until a poll has ended `seconds` or more after the beginning.
+
+    The body of the loop is one poll, and leaves the loop when the wait is over. So the code after the loop handles the
+    timeout. A poll is never interrupted. `pause` is in seconds, or a function of the seconds waited so far.
+
+    A poll passes its progress to the yielded function. `report` gets that progress only if another poll follows.
+    """
+    began, progress = time.monotonic(), list[Any]()
+    yield progress.append
+    while (waited := time.monotonic() - began) < seconds:
+        if report and progress:
+            report(progress.pop())
+        await asyncio.sleep(pause(waited) if callable(pause) else pause)
+        yield progress.append
