@@ -98,7 +98,6 @@ ACTIVITIES: dict[type, list[Callable[..., Any]]] = {
     ],
     PodDisruptionBudgetActivities: [
         PodDisruptionBudgetActivities.back_up_pod_disruption_budget,
-        PodDisruptionBudgetActivities.delete_pod_disruption_budget,
         PodDisruptionBudgetActivities.protect_survivors,
         PodDisruptionBudgetActivities.restore_pod_disruption_budget,
     ],

@@ -11,7 +11,7 @@ import time
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace
-from datetime import UTC, datetime, timedelta
+from datetime import timedelta
 from functools import partial
 
 from temporalio import activity
@@ -19,8 +19,8 @@ from temporalio.exceptions import ApplicationError, ApplicationErrorCategory
 
 from activities import Activities
 from replace_etcd.diagnosis.waiting import explaining_timeout
-from replace_etcd.etcd.failure_watch import seconds_to_watch, seen_just_now
-from replace_etcd.etcd.survivors import LAST_PROBE_SECONDS, LEFT_TO_EVICTION_SECONDS, last_probe
+from replace_etcd.etcd.failure_watch import seconds_to_watch
+from replace_etcd.etcd.survivors import LAST_PROBE_SECONDS
 from replace_etcd.kubernetes.cluster import NODE, POD, Eviction, Patch
 from replace_etcd.kubernetes.edits.cordon import (
     HOLDER_PREFIX,
@@ -232,15 +232,15 @@ class NodeActivities(Activities):
         only_reads=True,
     )
     async def watch_failed_member(self, input: WatchInput) -> StepResult:
-        """Probe the failed member several times, while the PodDisruptionBudget still exists. Read-only.
+        """Probe the failed member several times, before a removal that no eviction precedes. Read-only.
 
-        `evict_failed_pod` makes the last probe. If Kubernetes has recorded the failure for long enough, no earlier
-        probe is needed. Raises `Recovered` if the member answers, and `PreconditionFailed` if a survivor fails.
+        If Kubernetes has recorded the failure for long enough, no probe is needed. Raises `Recovered` if the member
+        answers, and `PreconditionFailed` if a survivor fails.
         """
         target = input.target
         if not target.is_stopped_before_removal:
             await must_lose_nothing_by_hook(self._tools, target)
-        left = await seconds_to_watch(self._tools, input, began=time.monotonic()) - LEFT_TO_EVICTION_SECONDS
+        left = await seconds_to_watch(self._tools, input, began=time.monotonic())
         if target.is_proved_wrong:
             await self._survivors.must_be_healthy(target)
             return StepResult(
@@ -250,9 +250,7 @@ class NodeActivities(Activities):
             await self._survivors.must_still_fail(target, seconds=left)
             return StepResult(note=f"{target.member_name} did not answer")
         await self._survivors.must_be_healthy(target)
-        return StepResult(
-            note=f"{target.member_name} has failed for long enough; the eviction probes it once more"
-        )
+        return StepResult(note=f"{target.member_name} has failed for long enough")
 
     @step(
         "evict {target.replica} from {target.node}, if it still fails",
@@ -262,7 +260,7 @@ class NodeActivities(Activities):
         priority=FIRST,
     )
     async def evict_failed_pod(self, input: EvictionInput) -> StepResult:
-        """Probe the failed member once more, then evict its pod by UID. Done when the eviction is accepted.
+        """Probe the failed member, then evict its pod by UID. Done when the eviction is accepted.
 
         If the PodDisruptionBudget may not be changed, the pod is deleted instead, because that PDB refuses every
         eviction while a member is down.
@@ -289,17 +287,10 @@ class NodeActivities(Activities):
         return StepResult(note=f"pod {target.replica}, uid {target.pod_uid}")
 
     async def _check_before_eviction(self, input: EvictionInput, began: float) -> None:
-        """Check that the member still fails and the plan still applies. One probe suffices after a recent watch."""
-        target, seen, now = input.target, input.seen_to_fail_at, datetime.now(UTC)
-        if seen_just_now(seen, now, activity.info().attempt):
-            await gather(
-                self._survivors.must_not_have_recovered(target, seconds=last_probe(seen, now)),
-                recheck_before_change(self._tools, self._survivors, target, moment=Moment.EVICTION),
-            )
-        else:
-            left = await seconds_to_watch(self._tools, input, began=began)
-            await self._survivors.must_still_fail(target, seconds=left)
-            await recheck_before_change(self._tools, self._survivors, target, moment=Moment.EVICTION)
+        """Check that the member still fails and the plan still applies."""
+        left = await seconds_to_watch(self._tools, input, began=began)
+        await self._survivors.must_still_fail(input.target, seconds=left)
+        await recheck_before_change(self._tools, self._survivors, input.target, moment=Moment.EVICTION)
 
     async def _delete(self, target: ReplacementTarget) -> None:
         """Delete the failed pod by UID, so that a new pod with the same name is never deleted."""

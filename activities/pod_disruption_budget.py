@@ -2,7 +2,7 @@
 
 The runbook leaves the survivors without a PDB from step 2 to the end. Here a strict PDB (`maxUnavailable: 0`) exists
 from the eviction until everything is verified. The original PDB is not enough: it counts a Ready learner as healthy,
-and so would allow the eviction of a survivor. Only runs of release 0.3.0 or older delete the PDB.
+and so would allow the eviction of a survivor.
 
 The backup is stored in the record, so a step that reads it calls `take_if_deferred` first. A PDB is *temporary* if a
 replacement has created it or made it strict.
@@ -10,10 +10,9 @@ replacement has created it or made it strict.
 
 from collections.abc import Callable
 from contextlib import suppress
-from datetime import UTC, datetime, timedelta
+from datetime import timedelta
 
 from activities import Activities
-from replace_etcd.etcd.failure_watch import seen_just_now
 from replace_etcd.kubernetes.cluster import PDB, Patch
 from replace_etcd.kubernetes.edits.disruption_budget import (
     backup_of,
@@ -21,7 +20,6 @@ from replace_etcd.kubernetes.edits.disruption_budget import (
     has_our_limit,
     is_temporary,
     limit_of,
-    may_be_deleted,
     may_lack_a_voter,
     must_be_as_planned,
     restoring_patch,
@@ -40,8 +38,6 @@ from replace_etcd.models.errors import Conflict, NotYet, ReplacementError
 from replace_etcd.models.plan import Backup
 from replace_etcd.models.steps import (
     BackedUp,
-    BudgetDeleted,
-    BudgetDeletionInput,
     BudgetInput,
     LeftInPlace,
     StepInput,
@@ -50,10 +46,9 @@ from replace_etcd.models.steps import (
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.preflight.recheck import must_keep_quorum
 from replace_etcd.record.fence import Attempt, fenced
-from replace_etcd.steps.step import BEFORE_OTHERS, FIRST, step
+from replace_etcd.steps.step import FIRST, step
 
 TRIES = 8
-FRESH_SECONDS = 10.0
 
 
 class PodDisruptionBudgetActivities(Activities):
@@ -83,30 +78,6 @@ class PodDisruptionBudgetActivities(Activities):
             else "there is no PodDisruptionBudget"
         )
         return BackedUp(backup=backup, note=note)
-
-    @step(
-        "delete PodDisruptionBudget {target.pdb}",
-        start_to_close_timeout=timedelta(minutes=1),
-        schedule_to_close_timeout=timedelta(minutes=3),
-        priority=BEFORE_OTHERS,
-    )
-    async def delete_pod_disruption_budget(self, input: BudgetDeletionInput) -> BudgetDeleted:
-        """Delete the backed-up PodDisruptionBudget, by UID and resourceVersion. Done if it is gone.
-
-        If this step was delayed, the failed member is probed again here, while the PDB still exists, instead of during
-        the eviction.
-        """
-        async with fenced(self._tools, input, defer=True) as attempt:
-            seen = await self._watch_again(input)
-            deleted = await self._delete(attempt, input, lambda budget: may_be_deleted(budget, input))
-            # End the lease now, so that no later attempt has to wait for it while the survivors have no PDB.
-            await attempt.take_if_deferred()
-            await attempt.end()
-        return BudgetDeleted(
-            note="" if deleted else "there is no PodDisruptionBudget",
-            is_idle=not deleted,
-            seen_to_fail_at=seen,
-        )
 
     @step(
         "protect the survivors from eviction",
@@ -159,7 +130,7 @@ class PodDisruptionBudgetActivities(Activities):
                 strict = await self._make_strict(attempt, changed(input, backup=backup))
                 return result_of_staying_strict(input.target, strict)
             if manifest is None:
-                deleted = await self._delete(attempt, input, has_our_limit)
+                deleted = await self._delete_temporary(attempt, input)
                 if theirs := await self._read(input):
                     await self._patch(attempt, input, lambda found: restoring_patch(found, found), theirs)
                 usual = self._tools.settings.stateful_set
@@ -186,24 +157,11 @@ class PodDisruptionBudgetActivities(Activities):
             members = None
         return may_lack_a_voter(target, members)
 
-    async def _watch_again(self, input: BudgetDeletionInput) -> datetime | None:
-        """Probe the member again if the last probe is too old and the PDB still exists; return when probing ended."""
-        seen = input.seen_to_fail_at
-        if seen is None or seen_just_now(seen, datetime.now(UTC), attempt=1, within=FRESH_SECONDS):
-            return None
-        if await self._read(input) is None:
-            return None
-        seconds = self._tools.settings.failure_probe_seconds
-        await self._survivors.must_still_fail(input.target, seconds=seconds)
-        return datetime.now(UTC)
-
-    async def _delete(
-        self, attempt: Attempt, input: StepInput, may: Callable[[DisruptionBudget], bool]
-    ) -> bool:
-        """Delete the PDB if `may` allows it. Retry on a conflict, since its controller often updates the status."""
+    async def _delete_temporary(self, attempt: Attempt, input: StepInput) -> bool:
+        """Delete the PDB if it has our limit. Retry on a conflict, since its controller often updates the status."""
         for _ in range(TRIES):
             budget = await self._read(input)
-            if budget is None or not may(budget):
+            if budget is None or not has_our_limit(budget):
                 return False
             await attempt.check_before_change()
             with suppress(Conflict):

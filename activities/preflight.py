@@ -45,6 +45,5 @@ class PreflightActivities(Activities):
         return PreflightResult.of(
             *left,
             plan=await as_made_by(self._tools, plan),
-            run_id=attempt.run_id,
             note=summary_of(plan.checks),
         )

@@ -131,9 +131,7 @@ class RecoveryPlanActivities:
             checks = [*checks, *of_plan]
         plan = changed(plan or _plan(), checks=checks)
         return PreflightResult(
-            plan=await as_made_by(self._tools, plan),
-            run_id=activity.info().workflow_run_id or "",
-            note=summary_of(of_every_procedure(checks)),
+            plan=await as_made_by(self._tools, plan), note=summary_of(of_every_procedure(checks))
         )
 
     async def plan_from_objects(self, request: RecoveryRequest) -> Judged[Plan | None]:

@@ -2,7 +2,6 @@
 
 import time
 from datetime import datetime, timedelta
-from typing import TypeGuard
 
 from temporalio import activity
 
@@ -12,21 +11,9 @@ from replace_etcd.models.steps import WatchInput
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.steps.toolbox import Toolbox
 
-SEEN_SECONDS = 30.0
 SHARE_BY_PREFLIGHT = 0.5
 WHOLE_SECOND = 1.0
 """Kubernetes truncates timestamps to seconds, so a computed duration may be up to a second too long."""
-
-
-def seen_just_now(
-    seen: datetime | None, now: datetime, attempt: int, *, within: float = SEEN_SECONDS
-) -> TypeGuard[datetime]:
-    """Whether the previous step saw the member fail so recently that one more probe confirms the failure.
-
-    False on a retry, and after a delay (no worker, or a busy worker): the member is then watched for the whole period
-    again.
-    """
-    return seen is not None and attempt == 1 and abs((now - seen).total_seconds()) < within
 
 
 def still_to_watch(whole: float, since: datetime | None, now: datetime, attempt: int) -> float:

@@ -8,7 +8,6 @@ import asyncio
 import math
 import re
 import time
-from datetime import datetime
 
 from replace_etcd.etcd.client import EtcdClient, Place, output_of, read_from_any
 from replace_etcd.etcd.command_results import OutcomeKind, denial_in, kind_of
@@ -48,8 +47,6 @@ __all__ = ["Place", "Survivors", "output_of"]
 PROBE_PAUSE_SECONDS = 0.5
 PROBE_SECONDS = 2
 LAST_PROBE_SECONDS = 1
-LEFT_TO_EVICTION_SECONDS = 1.3
-"""The part of the failure watch that is left to the eviction step: the delay until it starts, and its own probe."""
 GONE_PROBE_SECONDS = 0.3
 """The probe timeout after the failed pod has terminated: a member that is running again answers at once."""
 FEWEST_PROBES = 3
@@ -201,15 +198,6 @@ def next_probe(left: float) -> float:
     """Return the next probe's timeout in seconds, chosen so that equally long probes fill the time `left`."""
     more = max(1, math.ceil(left / PROBE_SECONDS))
     return round(max(LAST_PROBE_SECONDS, left / more), 1)
-
-
-def last_probe(seen: datetime, now: datetime) -> float:
-    """Return the timeout in seconds of the eviction's own probe: the rest of the watch that ended at `seen`.
-
-    The timeout is at least a second, since a member under load answers slowly.
-    """
-    left = LEFT_TO_EVICTION_SECONDS - (now - seen).total_seconds()
-    return round(min(max(LAST_PROBE_SECONDS, left), LEFT_TO_EVICTION_SECONDS), 1)
 
 
 def pause_before_next_probe(probes: int, took: float, left: float) -> float:

@@ -244,7 +244,7 @@ class ApprovedPlan(Message):
     """A plan that was approved together with other plans. The replacement that receives it may run only this plan.
 
     `node_down` is a person's confirmation that the node is off. It is void if the node has renewed its Lease since
-    `lost_lease`. `digest_without_node` identifies the plan's effects; up to release 0.7.0, its target without the node.
+    `lost_lease`. `digest_without_node` identifies the plan's effects.
     """
 
     digest: str
@@ -268,7 +268,7 @@ def digest(target: ReplacementTarget) -> str:
     """Return a short hash of the target, to which an approval is bound.
 
     The readiness of the node is left out, because the node may recover in the meantime. `follows_earlier_removal` is
-    left out so that workers of an earlier release, which lack that field, compute the same hash.
+    left out, because the stored approvals of open runs were hashed without that field.
     """
     lasting = target.model_copy(update={"node_ready": True, "node_lease": ""})
     text = lasting.model_dump_json(exclude={"follows_earlier_removal"})

@@ -96,18 +96,9 @@ class WatchInput(StepInput):
     """When the preflight found the member unresponsive, by Temporal's clock."""
 
 
-class BudgetDeletionInput(BudgetInput):
-    """The input of the step that deletes the PodDisruptionBudget."""
-
-    seen_to_fail_at: datetime | None = None
-    """When the previous step last saw the member fail."""
-
-
 class EvictionInput(WatchInput):
     """The input of the step that evicts the failed pod."""
 
-    seen_to_fail_at: datetime | None = None
-    """When an earlier step last saw the member fail; None if no step has watched the member."""
     is_budget_strict: IfSet[bool] = False
     """Whether the PodDisruptionBudget admits no eviction already, so that the pod is deleted."""
 
@@ -249,12 +240,6 @@ class BackedUp(StepResult):
     backup: Backup
 
 
-class BudgetDeleted(StepResult):
-    """The result of deleting the PodDisruptionBudget. `seen_to_fail_at` is set if the member was watched again."""
-
-    seen_to_fail_at: datetime | None = None
-
-
 class UtilityPodReady(StepResult):
     """The result of creating the utility Pod: its uid, the inode of `member/`, and the checks of the volume."""
 
@@ -363,7 +348,6 @@ class PreflightResult(LeftInPlace):
     """The result of the preflight. `left` has what a run leaves in the cluster if it ends with this plan."""
 
     plan: Plan
-    run_id: IfSet[str] = ""
 
 
 class AuditInput(Message):

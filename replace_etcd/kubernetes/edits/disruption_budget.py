@@ -96,16 +96,6 @@ def temporary_annotations(input: BudgetInput) -> dict[str, str]:
     return {TEMPORARY: input.fence.workflow_id} | ({INSTEAD_OF: json.dumps(backup.spec)} if backup else {})
 
 
-def may_be_deleted(budget: DisruptionBudget, input: BudgetInput) -> bool:
-    """Return True, or raise `PreconditionFailed` if the PDB is neither temporary nor the PDB that was backed up."""
-    backup = input.backup.manifest
-    if is_temporary(budget):  # left by an earlier run; it would block the eviction
-        return True
-    if backup is None or budget.spec != DisruptionBudget(backup).spec or budget.uid != input.target.pdb_uid:
-        raise PreconditionFailed(f"PodDisruptionBudget {input.target.pdb} has changed since it was backed up")
-    return True
-
-
 def strict_budget(
     base: DisruptionBudget, selector: LabelSelector | None, input: BudgetInput
 ) -> DisruptionBudget:

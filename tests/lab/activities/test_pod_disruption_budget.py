@@ -1,17 +1,15 @@
 """The PodDisruptionBudget is backed up, deleted, replaced by a stricter one, and restored exactly."""
 
-from datetime import UTC, datetime, timedelta
-
 import pytest
 
 from activities.pod_disruption_budget import PodDisruptionBudgetActivities
 from replace_etcd.kubernetes.cluster import PDB
 from replace_etcd.kubernetes.edits.patches import added
 from replace_etcd.kubernetes.objects import Object
-from replace_etcd.models.errors import PreconditionFailed, Recovered
+from replace_etcd.models.errors import PreconditionFailed
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Backup
-from replace_etcd.models.steps import BudgetDeletionInput, BudgetInput, StepInput
+from replace_etcd.models.steps import BudgetInput, StepInput
 from replace_etcd.models.variants import ON_DELETE
 from replace_etcd.record.by_hand import instructions
 from replace_etcd.record.node_holders import read_record
@@ -37,6 +35,12 @@ async def budget(harness: ActivityHarness) -> Object | None:
     return await harness.cluster.get(PDB, "kube-etcd-pdb", harness.target.user_cluster)
 
 
+async def delete_budget(harness: ActivityHarness) -> None:
+    await harness.cluster.delete(
+        PDB, "kube-etcd-pdb", harness.target.user_cluster, uid=harness.target.pdb_uid
+    )
+
+
 async def with_budget(harness: ActivityHarness) -> tuple[PodDisruptionBudgetActivities, Backup]:
     """A harness whose PDB is part of the target and is backed up."""
     made = await harness.cluster.create(PDB, ORIGINAL, harness.target.user_cluster)
@@ -57,15 +61,11 @@ def as_it_was(found: Object | None) -> bool:
     )
 
 
-async def test_pdb_is_deleted_and_restored_and_each_step_is_idempotent(
+async def test_deleted_pdb_is_restored_and_each_step_is_idempotent(
     harness: ActivityHarness,
 ) -> None:
     activities, backup = await with_budget(harness)
-    for _ in range(2):
-        await harness.run(
-            activities.delete_pod_disruption_budget, harness.input(BudgetDeletionInput, backup=backup)
-        )
-        assert await budget(harness) is None
+    await delete_budget(harness)
     for _ in range(2):
         await harness.run(activities.protect_survivors, harness.input(BudgetInput, backup=backup))
         strict = await budget(harness)
@@ -94,29 +94,14 @@ async def test_a_budget_that_was_kept_is_the_same_object_afterwards(harness: Act
 
 async def test_pdb_is_restored_if_no_temporary_pdb_exists(harness: ActivityHarness) -> None:
     activities, backup = await with_budget(harness)
-    await harness.run(
-        activities.delete_pod_disruption_budget, harness.input(BudgetDeletionInput, backup=backup)
-    )
+    await delete_budget(harness)
     await harness.run(activities.restore_pod_disruption_budget, harness.input(BudgetInput, backup=backup))
     assert as_it_was(await budget(harness))
 
 
-async def test_a_budget_that_changed_since_the_backup_is_not_deleted(harness: ActivityHarness) -> None:
-    activities, backup = await with_budget(harness)
-    edit = {"op": "replace", "path": "/spec/minAvailable", "value": 1}
-    await harness.cluster.patch(PDB, "kube-etcd-pdb", harness.target.user_cluster, [edit])
-    with pytest.raises(PreconditionFailed, match="has changed"):
-        await harness.run(
-            activities.delete_pod_disruption_budget, harness.input(BudgetDeletionInput, backup=backup)
-        )
-    assert await budget(harness) is not None
-
-
 async def test_somebody_elses_budget_is_left_and_reported(harness: ActivityHarness) -> None:
     activities, backup = await with_budget(harness)
-    await harness.run(
-        activities.delete_pod_disruption_budget, harness.input(BudgetDeletionInput, backup=backup)
-    )
+    await delete_budget(harness)
     theirs = ORIGINAL | {"spec": {"maxUnavailable": 1, "selector": {"matchLabels": {"app": "kube-etcd"}}}}
     await harness.cluster.create(PDB, theirs, harness.target.user_cluster)
     await harness.run(activities.protect_survivors, harness.input(BudgetInput, backup=backup))
@@ -150,9 +135,7 @@ async def test_temporary_pdb_is_deleted_if_there_was_no_original(harness: Activi
 async def test_owner_reference_to_a_deleted_owner_is_not_restored(harness: ActivityHarness) -> None:
     """A reference that points nowhere would have the garbage collector delete the budget at once."""
     activities, backup = await with_budget(harness)
-    await harness.run(
-        activities.delete_pod_disruption_budget, harness.input(BudgetDeletionInput, backup=backup)
-    )
+    await delete_budget(harness)
     sts = await harness.stateful_set()
     living = {
         "apiVersion": "apps/v1",
@@ -174,9 +157,7 @@ async def test_run_reset_to_before_the_backup_uses_the_recorded_backup(
     harness: ActivityHarness,
 ) -> None:
     activities, backup = await with_budget(harness)
-    await harness.run(
-        activities.delete_pod_disruption_budget, harness.input(BudgetDeletionInput, backup=backup)
-    )
+    await delete_budget(harness)
     again = await harness.run(activities.back_up_pod_disruption_budget, harness.input(StepInput))
     assert again.backup == backup
     await harness.run(
@@ -189,10 +170,8 @@ async def test_recorded_backup_is_restored_if_the_step_input_has_none(
     harness: ActivityHarness,
 ) -> None:
     """A resumed run that is stopped before its backup step has no backup of its own if its plan had none."""
-    activities, backup = await with_budget(harness)
-    await harness.run(
-        activities.delete_pod_disruption_budget, harness.input(BudgetDeletionInput, backup=backup)
-    )
+    activities, _ = await with_budget(harness)
+    await delete_budget(harness)
     input = harness.input(BudgetInput, Phase.ROLLING_BACK, backup=Backup())
     await harness.run(activities.restore_pod_disruption_budget, input)
     assert as_it_was(await budget(harness))
@@ -212,47 +191,6 @@ async def test_a_budget_that_somebody_deletes_before_the_backup_stops_the_run(
             PodDisruptionBudgetActivities(harness.tools).back_up_pod_disruption_budget,
             harness.input(StepInput),
         )
-
-
-@pytest.mark.parametrize("seconds_ago", [2, 60])
-async def test_delayed_deletion_checks_the_member_again_before_deleting_the_pdb(
-    harness: ActivityHarness, monkeypatch: pytest.MonkeyPatch, seconds_ago: int
-) -> None:
-    activities, backup = await with_budget(harness)
-    watched: list[bool] = []
-
-    async def must_still_fail(*_: object, **__: object) -> None:
-        watched.append(await budget(harness) is not None)
-
-    monkeypatch.setattr(activities._survivors, "must_still_fail", must_still_fail)
-    seen = datetime.now(UTC) - timedelta(seconds=seconds_ago)
-    input = harness.input(BudgetDeletionInput, backup=backup, seen_to_fail_at=seen)
-    deleted = await harness.run(activities.delete_pod_disruption_budget, input)
-    assert await budget(harness) is None
-    late = seconds_ago == 60
-    assert watched == [True] * late
-    assert (deleted.seen_to_fail_at is not None) == late
-    again = harness.input(BudgetDeletionInput, backup=backup, seen_to_fail_at=seen)
-    await harness.run(activities.delete_pod_disruption_budget, again)
-    assert watched == [True] * late, "it is away already: the eviction is not to wait"
-
-
-async def test_a_member_that_recovered_while_the_deletion_waited_keeps_its_budget(
-    harness: ActivityHarness, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    activities, backup = await with_budget(harness)
-
-    async def must_still_fail(*_: object, **__: object) -> None:
-        raise Recovered("it answers again")
-
-    monkeypatch.setattr(activities._survivors, "must_still_fail", must_still_fail)
-    seen = datetime.now(UTC) - timedelta(seconds=60)
-    with pytest.raises(Recovered):
-        await harness.run(
-            activities.delete_pod_disruption_budget,
-            harness.input(BudgetDeletionInput, backup=backup, seen_to_fail_at=seen),
-        )
-    assert as_it_was(await budget(harness))
 
 
 async def restore_with_kubectl(harness, backup, kubeconfig, home):

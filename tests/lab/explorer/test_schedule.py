@@ -36,7 +36,7 @@ def test_every_step_of_the_product_is_a_moment() -> None:
     conditional = {"disarm_alarm_of_removed_member", "note_hold", "stand_guard", "delete_pod_of_dead_node"}
     conditional |= {"release_volume_claim", "delete_old_data", "taint_dead_node", "wait_for_moved_pod"}
     conditional |= {"stop_rollouts", "recreate_failed_pod", "adopt_replaced_pod"}  # only without a claim
-    conditional |= {"watch_failed_member", "delete_pod_disruption_budget", "let_survivors_start"}
+    conditional |= {"watch_failed_member", "let_survivors_start"}
     conditional |= {"remove_other_members", "restore_service", "release_failed_pod", "delete_learner_pod"}
     conditional |= {"try_new_volume", "discard_new_volume", "move_leadership"}  # only with --new-volume
     conditional |= {"look_after_etcd", "let_go_of_deleted_etcd"}  # beside the steps, and after a deletion

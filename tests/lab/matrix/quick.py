@@ -40,10 +40,7 @@ ELSEWHERE = {
         ("stop_rollouts", "recreate_failed_pod", "adopt_replaced_pod"),
         "the model has data only on claims; tests/nodes/test_without_claim.py gives them faults",
     ),
-    **dict.fromkeys(
-        ("watch_failed_member", "delete_pod_disruption_budget"),
-        "on a claim, only a run of release 0.3.0 has them; tests/lab/activities repeats them",
-    ),
+    "watch_failed_member": "the model has data only on claims, and no --new-volume",
     **dict.fromkeys(
         ("remove_other_members", "restore_service", "let_survivors_start"),
         "the model has three members, no Service and no shared node; see tests/lab/e2e/test_in_place.py",

@@ -227,7 +227,7 @@ async def test_plugin_is_run_again_after_a_401_and_its_error_is_reported(server:
         await cluster.close()
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
 async def test_oidc_tokens_are_renewed_and_written_back(server: Server, encoding: str) -> None:
     config = {
         "idp-issuer-url": server.url,

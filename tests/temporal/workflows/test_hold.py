@@ -282,14 +282,14 @@ async def test_a_volume_is_left_on_a_dead_node_only_after_the_removal(scripted: 
     calls = scripted.script.calls
     input = ["protect_survivors", "delete_pod_of_dead_node", "remove_member", "release_volume_claim"]
     assert [call for call in calls if call in input] == input
-    assert not {"take_node", "delete_pod_disruption_budget", "clean_data_directory"} & set(calls)
+    assert not {"take_node", "clean_data_directory"} & set(calls)
     scripted.script.answers["preflight"] = PreflightResult(plan=resuming(Phase.CLEANING))
     scripted.script.release("release_volume_claim")
     assert (await handle.result()).outcome is Outcome.REPLACED
     assert calls.count("remove_member") == 1
     assert "clean_data_directory" in calls
     # The new node is shared.
-    assert not {"take_node", "delete_pod_disruption_budget", "drain_node"} & set(calls)
+    assert not {"take_node", "drain_node"} & set(calls)
 
 
 async def test_approval_stays_valid_when_the_pod_moves_from_a_dead_node(scripted: ScriptedWorker) -> None:
@@ -367,7 +367,7 @@ async def test_manual_removal_during_the_wait_for_the_node_lock_is_respected(
     assert error.type == "RolledBack"
     budget = scripted.script.calls.index("back_up_pod_disruption_budget")
     assert scripted.script.calls[budget + 1] == "protect_survivors"
-    assert not {"delete_pod_disruption_budget", "drain_node"} & set(scripted.script.calls)
+    assert not {"drain_node"} & set(scripted.script.calls)
 
 
 async def test_new_member_that_fails_too_is_replaced_without_a_rollback(

@@ -1,9 +1,8 @@
-"""The failed pod is evicted only while its member fails: after a full watch, or one probe if a watch just ended."""
+"""The failed pod is evicted only while its member fails, after a full watch."""
 
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, nullcontext
-from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from types import SimpleNamespace
 from typing import Any
@@ -14,7 +13,7 @@ from temporalio.testing import ActivityEnvironment
 from activities import node
 from activities.node import NodeActivities
 from replace_etcd.etcd import survivors
-from replace_etcd.etcd.failure_watch import recorded_seconds, seen_just_now, still_to_watch
+from replace_etcd.etcd.failure_watch import recorded_seconds, still_to_watch
 from replace_etcd.etcd.survivors import pause_before_next_probe
 from replace_etcd.kubernetes.cluster import PDB, POD, Eviction
 from replace_etcd.kubernetes.objects import Pod
@@ -46,12 +45,7 @@ class EvictionRunner:
         self.recovers = False
         """Whether the member answers again after the first eviction request."""
 
-    @property
-    def probes(self) -> int:
-        """How often the first survivor probed the failed member."""
-        return self.etcd.asked.count("kube-etcd-0 endpoint status")
-
-    async def evict(self, *, seen: datetime | None = None, attempt: int = 1) -> None:
+    async def evict(self) -> None:
         async def evicts(namespace: str, pod: str, **_: object) -> Eviction:
             self.evicted.append(pod)
             self.etcd.members[1].answers = self.recovers
@@ -61,11 +55,9 @@ class EvictionRunner:
             self.deleted.append(f"{pod} {uid}")
 
         self.etcd.evict, self.etcd.delete = evicts, deletes  # type: ignore[attr-defined]
-        environment = ActivityEnvironment()
-        environment.info = replace(environment.info, attempt=attempt)
         steps = NodeActivities(self.etcd.tools(failure_probe_seconds=0.1))
-        input = EvictionInput(target=self.target, fence=FENCE, seen_to_fail_at=seen)
-        await environment.run(steps.evict_failed_pod, input)
+        input = EvictionInput(target=self.target, fence=FENCE)
+        await ActivityEnvironment().run(steps.evict_failed_pod, input)
 
 
 @pytest.fixture(autouse=True)
@@ -80,27 +72,11 @@ def without_fence(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(survivors, "PROBE_PAUSE_SECONDS", 0.02)
 
 
-async def probed(**how: object) -> int:
-    runner = EvictionRunner()
-    await runner.evict(**how)  # type: ignore[arg-type]
-    assert runner.evicted == ["kube-etcd-1"]
-    return runner.probes
-
-
-async def test_one_more_probe_is_enough_only_right_after_the_member_was_watched() -> None:
-    just_now = datetime.now(UTC)
-    shortly = await probed(seen=just_now)
-    assert await probed() > shortly, "it was not watched"
-    assert await probed(seen=just_now, attempt=2) > shortly, "a retry"
-    assert await probed(seen=just_now - timedelta(minutes=1)) > shortly, "a pause"
-
-
-@pytest.mark.parametrize("seen", [timedelta(0), None])
-async def test_a_member_that_answers_again_is_not_evicted(seen: timedelta | None) -> None:
+async def test_a_member_that_answers_again_is_not_evicted() -> None:
     runner = EvictionRunner()
     runner.etcd.members[1].answers = True
     with pytest.raises(Recovered):
-        await runner.evict(seen=None if seen is None else datetime.now(UTC))
+        await runner.evict()
     assert runner.evicted == []
 
 
@@ -137,18 +113,18 @@ async def test_pod_whose_eviction_is_refused_is_deleted_only_after_an_earlier_re
     assert runner.deleted == ([f"{TARGET.replica} {TARGET.pod_uid}"] if follows_earlier_removal else [])
 
 
-async def test_a_survivor_that_moved_stops_the_eviction_right_after_the_watch_too() -> None:
+async def test_a_survivor_that_moved_stops_the_eviction() -> None:
     runner = EvictionRunner()
     del runner.etcd.objects[POD.plural, "kube-etcd-0"]
     with pytest.raises(PreconditionFailed):
-        await runner.evict(seen=datetime.now(UTC))
+        await runner.evict()
     assert runner.evicted == []
 
 
 async def test_undecided_eviction_is_retried_after_one_more_probe() -> None:
     runner = EvictionRunner()
     runner.answers.insert(0, Eviction(admitted=False, status=429, undecided=True))
-    await runner.evict(seen=datetime.now(UTC))
+    await runner.evict()
     assert runner.evicted == ["kube-etcd-1", "kube-etcd-1"]
 
 
@@ -158,7 +134,7 @@ async def test_member_that_recovers_during_an_undecided_eviction_is_not_evicted(
     runner.recovers = True
     runner.answers.insert(0, Eviction(admitted=False, status=429, undecided=True))
     with pytest.raises(Recovered):
-        await runner.evict(seen=datetime.now(UTC))
+        await runner.evict()
     assert runner.evicted == ["kube-etcd-1"]
 
 
@@ -172,15 +148,7 @@ async def test_conflict_over_the_record_is_not_mistaken_for_a_conflict_over_the_
 
     monkeypatch.setattr(FakeAttempt, "check_before_change", check_before_change)
     with pytest.raises(Conflict):
-        await EvictionRunner().evict(seen=datetime.now(UTC))
-
-
-def test_watch_counts_as_recent_for_30_seconds_and_only_in_the_first_attempt() -> None:
-    assert seen_just_now(NOW, NOW + timedelta(seconds=29), attempt=1)
-    assert not seen_just_now(NOW, NOW + timedelta(seconds=31), attempt=1)
-    assert not seen_just_now(NOW + timedelta(hours=1), NOW, attempt=1), "another worker's clock is wrong"
-    assert not seen_just_now(NOW, NOW, attempt=2)
-    assert not seen_just_now(None, NOW, attempt=1)
+        await EvictionRunner().evict()
 
 
 def test_recent_preflight_probe_shortens_the_watch() -> None:
@@ -192,7 +160,7 @@ def test_recent_preflight_probe_shortens_the_watch() -> None:
     assert still_to_watch(0, NOW, NOW + timedelta(seconds=3), attempt=1) == 0
 
 
-async def test_watch_leaves_its_last_probe_to_the_eviction(
+async def test_watch_lasts_the_whole_period(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     watched: list[float] = []
@@ -203,7 +171,7 @@ async def test_watch_leaves_its_last_probe_to_the_eviction(
     monkeypatch.setattr(survivors.Survivors, "must_still_fail", must_still_fail)
     steps = NodeActivities(still().tools(failure_probe_seconds=10))
     await ActivityEnvironment().run(steps.watch_failed_member, WatchInput(target=TARGET, fence=FENCE))
-    assert watched == [10 - survivors.LEFT_TO_EVICTION_SECONDS]
+    assert watched == [10]
 
 
 @pytest.mark.parametrize(
@@ -226,7 +194,7 @@ def test_failure_time_recorded_by_kubernetes_counts_as_watched(
 
 
 async def test_a_failure_that_kubernetes_has_recorded_costs_no_wait() -> None:
-    """The survivors are still queried before the PodDisruptionBudget is deleted."""
+    """The survivors are still queried."""
     etcd = still()
     etcd.objects[POD.plural, TARGET.replica] = failed_pod(since=datetime.now(UTC) - timedelta(seconds=20))
     steps = NodeActivities(etcd.tools(failure_probe_seconds=10))
@@ -248,12 +216,6 @@ def failed_pod(
     containers = [{"name": TARGET.container, "state": state}]
     status = {"conditions": [condition], "containerStatuses": containers}
     return Pod({"metadata": {"name": TARGET.replica, "uid": uid}, "spec": {}, "status": status})
-
-
-@pytest.mark.parametrize(("ago", "expected"), [(0.0, 1.3), (0.12, 1.2), (0.3, 1.0), (20.0, 1.0), (-5.0, 1.3)])
-def test_last_probe_lasts_until_the_watch_period_ends(ago: float, expected: float) -> None:
-    """The probe lasts at least a second, and another worker's clock skew does not lengthen it."""
-    assert survivors.last_probe(NOW - timedelta(seconds=ago), NOW) == expected
 
 
 @pytest.mark.parametrize(

@@ -131,20 +131,6 @@ def test_budget_that_somebody_has_deleted_since_the_plan_is_refused(found, recor
         edits.must_be_as_planned(found, recorded, TARGET)
 
 
-@pytest.mark.parametrize(("found", "backup"), [(live(ORIGINAL), ORIGINAL), (live(CREATED, "new"), None)])
-def test_backed_up_or_temporary_budget_may_be_deleted(found, backup):
-    assert edits.may_be_deleted(found, input_with(backup))
-
-
-@pytest.mark.parametrize(
-    ("found", "backup"),
-    [(live(ORIGINAL), None), (live(FOREIGN), ORIGINAL), (live(ORIGINAL, "new"), ORIGINAL)],
-)
-def test_budget_that_differs_from_its_backup_is_not_deleted(found, backup):
-    with pytest.raises(PreconditionFailed, match="kube-etcd-pdb has changed since it was backed up"):
-        edits.may_be_deleted(found, input_with(backup))
-
-
 @pytest.mark.parametrize(
     ("found", "backup", "result"),
     [

@@ -71,7 +71,7 @@ UNPREDICTABLE = {
         etcd/removal:volume_must_have_no_member etcd/removal:must_leave_no_member etcd/survivors:must_be_silent
         etcd/survivors:must_be_healthy kubernetes/edits/cordon:must_be_cordoned
         kubernetes/edits/cordon:must_be_unscheduled kubernetes/edits/disruption_budget:must_be_as_planned
-        kubernetes/edits/disruption_budget:may_be_deleted kubernetes/edits/headless_service:must_publish_all_pods
+        kubernetes/edits/headless_service:must_publish_all_pods
         kubernetes/edits/stateful_set:must_match_target kubernetes/edits/stateful_set:joining_patch
         kubernetes/edits/stateful_set:original_strategy_patch kubernetes/edits/stateful_set:must_have_edit
         kubernetes/held_back_pods:must_have_claims kubernetes/pods/lifecycle:create membership/successors:_observe

@@ -9,6 +9,7 @@ from replace_etcd.models.step_words import STEP_WORDS
 
 WITHOUT_A_RUN = {"audit_log", "discovery", "doctor", "etcd_health", "janitor", "notifications", "runs"}
 IN_THE_BACKGROUND = {"stand_guard", "let_survivors_start", "look_after_etcd", "let_go_of_deleted_etcd"}
+ONLY_IN_STORED_AUDITS = {"delete_pod_disruption_budget"}
 
 
 def test_every_step_of_a_replacement_or_a_recovery_has_words():
@@ -20,7 +21,9 @@ def test_every_step_of_a_replacement_or_a_recovery_has_words():
     }
     table = "STEP_WORDS in replace_etcd/models/step_words.py"
     assert steps - IN_THE_BACKGROUND - set(STEP_WORDS) == set(), f"add the words of these steps to {table}"
-    assert set(STEP_WORDS) - (steps - IN_THE_BACKGROUND) == set(), f"delete these steps from {table}"
+    assert set(STEP_WORDS) - (steps - IN_THE_BACKGROUND) == ONLY_IN_STORED_AUDITS, (
+        f"delete these steps from {table}"
+    )
 
 
 def test_words_say_what_is_happening_and_have_no_name_of_a_step():

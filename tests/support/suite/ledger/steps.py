@@ -15,8 +15,6 @@ CHANGE_NOTHING = REPORTING | {
     "compare_members",
 }
 """The steps that change nothing in a cluster. Every other step is required, and so is a new step."""
-OF_RELEASE_0_3 = {"delete_pod_disruption_budget"}
-"""Only runs of that release have this step. tests/lab/activities runs it on the real control plane."""
 GUARD, UNTIL_THE_END = "stand_guard", "let_survivors_start"
 IN_A_ROLLBACK = " in a rollback"
 WITHIN = 30.0
@@ -25,9 +23,7 @@ WITHIN = 30.0
 def required():
     """Return every step that changes something, and every compensation once more as part of a rollback."""
     compensations = set().union(*UNDONE_BY.values())
-    return (set(DECLARED) - CHANGE_NOTHING - OF_RELEASE_0_3) | {
-        name + IN_A_ROLLBACK for name in compensations
-    }
+    return (set(DECLARED) - CHANGE_NOTHING) | {name + IN_A_ROLLBACK for name in compensations}
 
 
 def completed_in(events):

@@ -139,7 +139,6 @@ on_host_path, in_empty_dir = (
 new_member = inputs(new_member_id="b2", patience_seconds=600)
 follows_a_removal = target(follows_earlier_removal=True)
 by_hand = record(taken_by_hand="ann")
-seen_long_ago = inputs(seen_to_fail_at=NOW - timedelta(days=999))
 PARTITION = {"type": "RollingUpdate", "rollingUpdate": {"partition": 3}}
 GATED = Pod(
     {

@@ -18,7 +18,6 @@ from tests.unit.wiring.situations.replacement import (
     pending,
     reached,
     resumed,
-    seen_long_ago,
     tainted,
 )
 from tests.unit.wiring.world import answers, attempt, cases, endless, fence, gone, inputs, put, target
@@ -98,7 +97,6 @@ CASES = [
         during(Phase.DRAINING),
         cordoned,
         also={
-            "it was watched just now": [answers(seen_just_now=True, last_probe=1.2), seen_long_ago],
             "a controller keeps the budget": [target(is_reconciled=True)],
             "it is gone already": [pending],
             **{

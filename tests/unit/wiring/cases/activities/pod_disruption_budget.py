@@ -14,7 +14,6 @@ from tests.unit.wiring.situations.replacement import (
     during,
     reached,
     rejoined,
-    seen_long_ago,
     strict,
 )
 from tests.unit.wiring.world import (
@@ -41,13 +40,6 @@ CASES = [
             "there is none": [gone(PDB, TARGET.pdb), target(pdb_uid=None)],
         },
         refused={"it was created again": [put(PDB, TARGET.pdb, metadata={"uid": "uid-other"})]},
-    ),
-    *cases(
-        "delete_pod_disruption_budget",
-        during(Phase.DRAINING),
-        inputs(backup=BACKUP),
-        also={"the last probe is old": [seen_long_ago], "it is gone": [seen_long_ago, gone(PDB, TARGET.pdb)]},
-        refused={"it has changed": [put(PDB, TARGET.pdb, spec={"minAvailable": 1})]},
     ),
     *cases(
         "protect_survivors",
