@@ -1,19 +1,13 @@
-"""HTTP sessions that connect directly, through an HTTP proxy, or through a SOCKS5 proxy (`ssh -D`).
+"""HTTP sessions that connect directly, through an HTTP proxy, or through a SOCKS5 proxy (`ssh -D`)."""
 
-aiohttp does not support SOCKS. It is given a socket that the proxy has connected, and runs TLS over that socket as
-usual, so `tls-server-name` and client certificates work through the proxy too.
-"""
-
-import socket
+import ssl
+from collections.abc import Sequence
 from ipaddress import ip_address, ip_network
 from typing import Any
 from urllib.parse import unquote, urlsplit
 from urllib.request import getproxies_environment
 
 import aiohttp
-from aiohttp.abc import AbstractResolver, ResolveResult
-from python_socks import ProxyError, ProxyType
-from python_socks.async_.asyncio import Proxy
 
 PORTS = {"http": 80, "https": 443}
 THIS_MACHINE = ("localhost", "127.0.0.0/8", "::1")
@@ -55,49 +49,48 @@ def _in_network(network: str, host: str) -> bool:
         return False
 
 
+def is_socks(proxy: str | None) -> bool:
+    """Whether this URL names a SOCKS5 proxy."""
+    return urlsplit(proxy or "").scheme in SOCKS
+
+
 def create_session(proxy: str | None, **options: Any) -> aiohttp.ClientSession:
-    """Return a session whose requests and WebSockets use this proxy, if one is given."""
+    """Return a session whose requests and WebSockets use this proxy, if one is given.
+
+    Through a SOCKS5 proxy, a request's `server_hostname` is ignored: TLS checks the host of the URL.
+    """
     # Each watch keeps a connection: a pool with a limit would block requests while a hundred steps wait.
-    if proxy and urlsplit(proxy).scheme in SOCKS:
-        return aiohttp.ClientSession(connector=_SocksConnector(proxy, limit=0), **options)
+    if proxy and is_socks(proxy):
+        return _socks_session(proxy, limit=0, **options)
     return aiohttp.ClientSession(connector=aiohttp.TCPConnector(limit=0), proxy=proxy, **options)
 
 
-class _SocksConnector(aiohttp.TCPConnector):
-    """A connector that opens its sockets through a SOCKS5 proxy."""
+def _socks_session(
+    proxy: str, *, limit: int, middlewares: Sequence[aiohttp.ClientMiddlewareType] = (), **options: Any
+) -> aiohttp.ClientSession:
+    import aiohttp_socks as socks  # noqa: PLC0415 - few commands need it
 
-    def __init__(self, proxy: str, **options: Any) -> None:
-        super().__init__(resolver=_PassThroughResolver(), use_dns_cache=False, **options)
-        address = urlsplit(proxy)
-        self._proxy = Proxy(
-            ProxyType.SOCKS5,
-            address.hostname or "",
-            address.port or SOCKS_PORT,
-            unquote(address.username or ""),
-            unquote(address.password or ""),
-            rdns=True,
-        )
-
-    async def _wrap_create_connection(
-        self, *args: Any, addr_infos: Any, req: Any, timeout: aiohttp.ClientTimeout, **options: Any
-    ) -> Any:
-        host, port = addr_infos[0][-1][:2]
+    async def with_errors_of_aiohttp(
+        request: aiohttp.ClientRequest, send: aiohttp.ClientHandlerType
+    ) -> aiohttp.ClientResponse:
+        """Raise the errors by which callers know that nothing was sent."""
         try:
-            opened = await self._proxy.connect(host, port, timeout=timeout.sock_connect)
-        except (ProxyError, OSError) as error:
-            raise aiohttp.ClientConnectorError(
-                req.connection_key, OSError(None, f"SOCKS proxy: {error}")
-            ) from error
-        return await self._wrap_existing_connection(*args, req=req, timeout=timeout, sock=opened, **options)
+            return await send(request)
+        except ssl.CertificateError as error:
+            raise aiohttp.ClientConnectorCertificateError(request.connection_key, error) from error
+        except (socks.ProxyError, socks.ProxyConnectionError, socks.ProxyTimeoutError) as error:
+            cause = OSError(None, f"SOCKS proxy: {error}")
+            raise aiohttp.ClientConnectorError(request.connection_key, cause) from error
 
-
-class _PassThroughResolver(AbstractResolver):
-    """A resolver that returns host names unchanged, because only the proxy may be able to resolve them."""
-
-    async def resolve(
-        self, host: str, port: int = 0, family: socket.AddressFamily = socket.AF_INET
-    ) -> list[ResolveResult]:
-        return [ResolveResult(hostname=host, host=host, port=port, family=family, proto=0, flags=0)]
-
-    async def close(self) -> None:
-        """Nothing to close."""
+    address = urlsplit(proxy)
+    connector = socks.ProxyConnector(
+        host=address.hostname or "",
+        port=address.port or SOCKS_PORT,
+        username=unquote(address.username or ""),
+        password=unquote(address.password or ""),
+        rdns=True,
+        limit=limit,
+    )
+    return aiohttp.ClientSession(
+        connector=connector, middlewares=(*middlewares, with_errors_of_aiohttp), **options
+    )

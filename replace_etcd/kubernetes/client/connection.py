@@ -19,7 +19,7 @@ from replace_etcd.kubernetes.client.connection_errors import explain_connection_
 from replace_etcd.kubernetes.client.credentials import Credential, Credentials
 from replace_etcd.kubernetes.client.responses import cluster_error
 from replace_etcd.models.errors import Unauthenticated
-from replace_etcd.runtime.sessions import create_session, proxy_for
+from replace_etcd.runtime.sessions import create_session, is_socks, proxy_for
 from replace_etcd.runtime.tls import client_context
 
 HEARTBEAT_SECONDS = 42.0
@@ -40,6 +40,11 @@ class Connection:
         self._credentials = credentials
         self._server = str(configuration.host).rstrip("/")
         self._proxy = configuration.proxy or proxy_for(self._server)
+        if configuration.tls_server_name and is_socks(self._proxy):
+            raise ConfigException(
+                f"tls-server-name cannot be checked through a SOCKS5 proxy, so {self._server} is not contacted:"
+                " forward its port with `ssh -L`, and name that port as the cluster's server, without the proxy"
+            )
         self._to_server = {"server_hostname": configuration.tls_server_name or None}
         self._tls: tuple[str, ssl.SSLContext] | None = None
         self._sessions: dict[str, aiohttp.ClientSession] = {}

@@ -26,6 +26,7 @@ __all__ = ["node"]
 
 HIDDEN = "api.admin.example"  # only the proxy knows it
 IN_CERTIFICATE = "kubernetes.default.svc"
+OTHER = "other.invalid"
 
 
 async def answer(request: web.BaseRequest) -> web.StreamResponse:
@@ -44,7 +45,7 @@ async def answer(request: web.BaseRequest) -> web.StreamResponse:
 async def port(tmp_path: Path) -> AsyncIterator[int]:
     """A TLS server, whose authority is in `ca.crt`."""
     authority, context = trustme.CA(), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    authority.issue_cert(IN_CERTIFICATE).configure_cert(context)
+    authority.issue_cert(HIDDEN).configure_cert(context)
     authority.cert_pem.write_to_path(tmp_path / "ca.crt")
     server = RawTestServer(answer)
     await server.start_server(ssl=context)
@@ -78,15 +79,17 @@ async def said(file: Path, namespace: str = "n") -> str:
 async def test_requests_and_commands_go_by_the_proxy_and_the_certificate_is_checked(
     port: int, tmp_path: Path
 ) -> None:
-    options = {"certificate-authority": "ca.crt", "tls-server-name": IN_CERTIFICATE}
-    async with SocksServer({HIDDEN: port}, login=("ann", "p@ss")).running() as socks:
+    options = {"certificate-authority": "ca.crt"}
+    async with SocksServer({HIDDEN: port, OTHER: port}, login=("ann", "p@ss")).running() as socks:
         proxy = f"socks5://ann:p%40ss@{socks.address}"
         assert await said(kubeconfig(tmp_path, proxy, **options)) == "hello"
         assert socks.asked == [HIDDEN, HIDDEN]
-        cluster = await connect(str(kubeconfig(tmp_path, proxy, **{"certificate-authority": "ca.crt"})), None)
-        with pytest.raises(Unreachable, match=f"not valid for '{HIDDEN}'"):
+        cluster = await connect(
+            str(kubeconfig(tmp_path, proxy, server=f"https://{OTHER}:6443", **options)), None
+        )
+        with pytest.raises(Unreachable, match=f"not valid for '{OTHER}'"):
             await cluster.version()
-        with pytest.raises(OutcomeUnknown, match=f"not valid for '{HIDDEN}'"):
+        with pytest.raises(OutcomeUnknown, match=f"not valid for '{OTHER}'"):
             await cluster.execute("n", "p", "main", ["true"], seconds=10)
         await cluster.close()
 
@@ -107,6 +110,14 @@ async def test_error_of_the_proxy_is_reported(
             await said(file)
 
 
+async def test_server_name_that_the_proxy_would_ignore_is_refused(tmp_path: Path) -> None:
+    async with SocksServer({}).running() as socks:
+        file = kubeconfig(tmp_path, f"socks5://{socks.address}", **{"tls-server-name": OTHER})
+        with pytest.raises(ConfigException, match=r"tls-server-name cannot be checked .* `ssh -L`"):
+            await said(file)
+        assert socks.asked == []
+
+
 async def test_another_kind_of_proxy_is_refused_at_the_start(tmp_path: Path) -> None:
     with pytest.raises(ConfigException, match=r"\(ftp://x\): it has to begin with http://, .* or socks5://"):
         await connect(str(kubeconfig(tmp_path, "ftp://x")), None)
@@ -121,13 +132,13 @@ async def test_kubectl_and_the_product_reach_the_same_pod(
     found = yaml.safe_load(control_plane.kubeconfig.read_text())
     cluster, user = found["clusters"][0]["cluster"], found["users"][0]["user"]
     port = int(cluster["server"].rpartition(":")[2])
-    async with SocksServer({HIDDEN: port}).running() as socks:
+    async with SocksServer({IN_CERTIFICATE: port}).running() as socks:
         options = {"certificate-authority-data": cluster["certificate-authority-data"]}
-        options["tls-server-name"] = IN_CERTIFICATE
+        options["server"] = f"https://{IN_CERTIFICATE}:6443"
         file = kubeconfig(tmp_path, f"socks5://{socks.address}", user, **options)
         kubectl = Kubectl(file, scratch.namespace, tmp_path)
         assert await kubectl("exec", "p", "--", "echo", "hello") == "hello\n"
-        assert set(socks.asked) == {HIDDEN}
+        assert set(socks.asked) == {IN_CERTIFICATE}
         socks.asked.clear()
         assert await said(file, scratch.namespace) == "hello\n"
-        assert set(socks.asked) == {HIDDEN}
+        assert set(socks.asked) == {IN_CERTIFICATE}
