@@ -84,8 +84,7 @@ class JanitorActivities(Activities):
         that are gone, because no record may be left that names such a node.
         """
         records = [await self._classify(found) for found in await self._records(search)]
-        if search.with_recoveries:
-            records += await self._of_recoveries._recoveries(search)
+        records += await self._of_recoveries._recoveries(search)
         admin_cluster = self._tools.settings.admin_cluster
         if search.user_cluster is None:
             recorded = {record.run_id for record in records}

@@ -150,8 +150,6 @@ class ReplacementRunActivities:
             raise ApplicationError(
                 still, type=NotYet.__name__, category=ApplicationErrorCategory.BENIGN
             ) from None
-        # An outcome that only a newer release knows counts as the worst outcome.
-        outcome = ending.result.outcome_to_act_on if ending.result else ending.outcome
         left = ending.result.leftovers if ending.result else []
         reason = ending.result.with_wording(ending.reason) if ending.result else ending.reason
-        return ReplacementEnded(outcome=outcome or Outcome.REFUSED, leftovers=left, reason=reason)
+        return ReplacementEnded(outcome=ending.outcome or Outcome.REFUSED, leftovers=left, reason=reason)

@@ -87,7 +87,7 @@ class RestoreInterruptedReplacement:
 
     async def _work(self, request: RestoreRequest) -> RestoreResult:
         name = request.user_cluster
-        search = Search(user_cluster=name, with_recoveries=True)
+        search = Search(user_cluster=name)
         found = await start(Janitor.find_interrupted_replacements, search, name or "every record")
         self._records = found.records
         released = ""

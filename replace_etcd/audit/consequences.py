@@ -6,7 +6,6 @@ from replace_etcd.models.account import account_of
 from replace_etcd.models.audit import EventKind
 from replace_etcd.models.kept_data import kept_line
 from replace_etcd.models.result import Outcome
-from replace_etcd.models.shown import is_known
 
 NOTHING = "nothing"
 MAY_LACK_STEPS = "the run has not recorded its own end, so the audit may lack its last steps"
@@ -22,9 +21,6 @@ def changes_of(details: ReplacementDetails) -> list[str]:
 def losses_of(details: ReplacementDetails) -> list[str]:
     """Return the data that exists nowhere any more. Data that is kept is no loss, even if etcd no longer serves it."""
     changes = changes_in(details)
-    recovery = details.plan.recovery if details.plan else None
-    if recovery and not is_known(recovery.action):
-        return [f"not known to this release, which has no action {recovery.action.value}"]
     unknown = [f"not known to this release, which has no step {each.name}" for each in changes.unknown_steps]
     losses = [*dict.fromkeys([*changes.lost, *unknown])]
     if _may_lack_steps(details):

@@ -10,7 +10,7 @@ from datetime import UTC, datetime
 from typing import Any
 
 from google.protobuf.json_format import ParseError
-from pydantic import ValidationError
+from pydantic import TypeAdapter, ValidationError
 from temporalio.api.common.v1 import Payload
 from temporalio.api.enums.v1 import EventType, WorkflowTaskFailedCause
 from temporalio.api.history.v1 import HistoryEvent
@@ -23,7 +23,6 @@ from replace_etcd.models.audit import KIND_OF_UPDATE, AuditEvent, EventKind
 from replace_etcd.models.plan import Plan
 from replace_etcd.models.reason import REASONS
 from replace_etcd.models.result import Outcome
-from replace_etcd.models.shown import member_of
 from replace_etcd.models.steps import StepResult
 from replace_etcd.stored.twins import without_twins
 from replace_etcd.temporal.encryption import CannotDecrypt, Encryption, decrypt
@@ -154,7 +153,7 @@ class _HistoryReader:
                 yield from self._step(event, said.scheduled_event_id, {}, "stopped")
 
     def _finished(self, event: HistoryEvent, result: dict[str, Any], reason: str = "") -> AuditEvent:
-        outcome = member_of(Outcome, result["outcome"]) if "outcome" in result else None
+        outcome = TypeAdapter(Outcome).validate_python(result["outcome"]) if "outcome" in result else None
         rest = {key: value for key, value in result.items() if key not in ("steps", "plan")}
         data = {"reason": result.get("reason") or reason} | ({"result": rest} if outcome else {})
         return self._event(event, EventKind.FINISHED, outcome, **data)

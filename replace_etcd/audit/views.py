@@ -17,7 +17,6 @@ from replace_etcd.models.recovery import RecoveryTarget
 from replace_etcd.models.recovery_names import REPAIR, names_of, procedure_in
 from replace_etcd.models.request import FreeText
 from replace_etcd.models.result import Outcome, ReplacementResult, Snapshot, Step
-from replace_etcd.models.shown import to_show
 
 ENDS = (EventKind.FINISHED, EventKind.INTERRUPTED)
 NOT_RECORDED = "not recorded"
@@ -180,7 +179,7 @@ class ReplacementDetails(Message):
         """What was broken when the run began. A recovery's examination may ask etcd what the first plan could not."""
         for step in self.steps:
             if "target" in step.evidence and step.evidence.get("diagnosis"):
-                return to_show(EtcdDiagnosis, step.evidence["diagnosis"])
+                return EtcdDiagnosis.model_validate(step.evidence["diagnosis"])
         return next((each.plan.diagnosis for each in self.plans if each.plan.diagnosis), None)
 
     @property
@@ -243,8 +242,7 @@ def procedure_of_recovery(events: Sequence[AuditEvent]) -> str:
     """Return the procedure that the latest plan of a recovery has chosen; empty if no plan has."""
     for event in reversed(events):
         if event.kind is EventKind.PLANNED and (target := (event.data.get("plan") or {}).get("recovery")):
-            with suppress(ValidationError):  # one plan of a newer release must not break the list of all runs
-                return procedure_in(to_show(RecoveryTarget, target))
+            return procedure_in(RecoveryTarget.model_validate(target))
     return ""
 
 
@@ -288,7 +286,7 @@ def _plans(events: Sequence[AuditEvent]) -> list[RecordedPlan]:
     occasion = "at the start"
     for event in events:
         if event.kind is EventKind.PLANNED and event.data.get("plan"):
-            plan = to_show(Plan, event.data["plan"])
+            plan = Plan.model_validate(event.data["plan"])
             plans.append(RecordedPlan(number=len(plans) + 1, at=event.at, occasion=occasion, plan=plan))
             occasion = _occasion_after(plan)
         elif event.kind is EventKind.APPROVED and plans:

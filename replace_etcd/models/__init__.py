@@ -1,9 +1,7 @@
 """The pydantic models that cross a process boundary. Their field names are stored JSON, and cannot be renamed.
 
 User input (`Input`) rejects unknown fields, so that a misspelt field is not silently ignored. Step inputs and results
-(`Message`) ignore unknown fields, so that workers of different releases can read each other's data
-(docs/reference/contract.md#mixed-releases); `shown.py` also accepts their unknown values, for display. A model is built
-at its first use, because a command needs only a few of them.
+(`Message`) ignore unknown fields. A model is built at its first use, because a command needs only a few of them.
 """
 
 import builtins

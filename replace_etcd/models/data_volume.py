@@ -6,12 +6,9 @@
 
 from typing import Any, ClassVar, Literal
 
-from pydantic import ConfigDict, model_validator
+from pydantic import model_validator
 
 from replace_etcd.models import Message
-
-KINDS = ("hostPath", "emptyDir")
-"""The known values of the field `kind`. `ClaimedVolume` has no such field."""
 
 
 class ClaimedVolume(Message):
@@ -30,7 +27,7 @@ class ClaimedVolume(Message):
     @model_validator(mode="before")
     @classmethod
     def _has_no_kind(cls, data: Any) -> Any:
-        """Reject data with a `kind`. Otherwise a newer release's kind of volume would be read as a claim."""
+        """Reject data with a `kind`. Otherwise another kind of volume would be read as a claim."""
         if isinstance(data, dict) and "kind" in data:
             raise ValueError(f"a volume of the kind {data['kind']} is no claim")
         return data
@@ -81,18 +78,6 @@ class EmptyDir(Message):
     def source(self) -> dict[str, Any]:
         """The volume source of a new, empty directory: no Pod can mount the member's own."""
         return {"emptyDir": {}}
-
-
-class UnknownVolume(ClaimedVolume):
-    """A newer release's kind of volume. No JSON is valid for it: only `shown.py` creates it, for display."""
-
-    model_config = ConfigDict(extra="allow")
-
-    kind: str
-    name: str = ""
-
-    def __str__(self) -> str:
-        return f"{self.kind} {self.name}".strip()
 
 
 PodVolume = HostPath | EmptyDir

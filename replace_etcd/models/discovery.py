@@ -12,7 +12,6 @@ from replace_etcd.models.failure import Failure
 from replace_etcd.models.internal import behind
 from replace_etcd.models.remedy import RemedyBehindText
 from replace_etcd.models.request import Namespace
-from replace_etcd.models.shown import Shown
 from replace_etcd.models.steps import StepResult
 from replace_etcd.models.target import IfSet
 from replace_etcd.models.variants import Joining, joining_for
@@ -124,12 +123,12 @@ class DiscoveryResult(StepResult):
     unfinished: IfSet[UnfinishedRun | None] = None
 
 
-class Discovery(Shown):
+class Discovery(Message):
     """The result of `DiscoverEtcd`."""
 
     etcds: list[HostedEtcd] = []
     not_seen: list[str] = []
     cluster: IfSet[ClusterIdentity | None] = None
-    """The worker's cluster; None from a worker of release 0.3.0 or older."""
+    """The worker's cluster."""
     unfinished: IfSet[UnfinishedRun | None] = None
     made_at: datetime

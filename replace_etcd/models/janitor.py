@@ -20,7 +20,6 @@ from replace_etcd.models.reason import WithReasons, Worded
 from replace_etcd.models.recovery import Action, RecoveryTarget
 from replace_etcd.models.request import FreeText, Namespace
 from replace_etcd.models.result import Outcome, Step
-from replace_etcd.models.shown import Shown
 from replace_etcd.models.steps import Fence, StepResult
 from replace_etcd.models.target import IfSet, ReplacementTarget
 
@@ -86,7 +85,7 @@ class Restored(WithReasons, WithLeftovers):
         return changed(self, reason=reason_from(*statements), failure=as_failure(*statements))
 
 
-class RestoreResult(Shown):
+class RestoreResult(Message):
     """The result: every record that was checked."""
 
     records: list[Restored] = []
@@ -98,8 +97,6 @@ class Search(Message):
     """The input of the janitor's search for records: one user cluster, or None for all."""
 
     user_cluster: str | None = None
-    with_recoveries: bool = False
-    """False from a workflow of an earlier release, which would mistake a recovery's record for a replacement's."""
 
 
 class RecordsFound(StepResult):

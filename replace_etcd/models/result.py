@@ -16,7 +16,6 @@ from replace_etcd.models.kept_data import KeptDirectory
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Check, DrainedPod, Member, Plan, Verdict
 from replace_etcd.models.reason import Reason, WithReasons, Worded, Wording, abridged
-from replace_etcd.models.shown import Shown, is_known
 from replace_etcd.models.situation import Situation
 from replace_etcd.models.step_words import BOOKKEEPING, doing
 from replace_etcd.models.target import IfSet
@@ -167,7 +166,7 @@ def achieved_by_rollback(etcd: EtcdNow | None, *, is_anything_left: bool) -> str
     return ROLLED_BACK
 
 
-class ReplacementResult(Shown, WithReasons, WithLeftovers):
+class ReplacementResult(WithReasons, WithLeftovers):
     """The result of `ReplaceEtcdReplica`. If the workflow fails, its error has this model as the only detail."""
 
     outcome: Outcome
@@ -191,11 +190,6 @@ class ReplacementResult(Shown, WithReasons, WithLeftovers):
     plan: Plan | None = None
     etcd: IfSet[EtcdNow | None] = None
     situation: IfSet[Situation | None] = None
-
-    @property
-    def outcome_to_act_on(self) -> Outcome:
-        """The outcome on which a worker decides. An unknown outcome of a newer release counts as the worst."""
-        return self.outcome if is_known(self.outcome) else Outcome.LEFT_INCOMPLETE
 
     @property
     def recovery_news(self) -> str:
@@ -252,7 +246,7 @@ class Overview(Message):
     """For the run of many replicas: the run id of each running replacement, by its workflow id."""
 
 
-class Progress(Shown):
+class Progress(Message):
     """The answer to the query `progress`. `reason` says why the replacement waits, or why it ended.
 
     `diagnosis` is that of the first plan. `cluster`, `verdicts`, `actions` and `drained` are those of the latest plan.

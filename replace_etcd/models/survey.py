@@ -13,7 +13,6 @@ from replace_etcd.models.etcd_diagnosis import EtcdDiagnosis
 from replace_etcd.models.failure import FailureBehindText
 from replace_etcd.models.internal import behind
 from replace_etcd.models.request import Namespace, NodeName
-from replace_etcd.models.shown import Shown
 from replace_etcd.models.steps import StepResult
 from replace_etcd.models.target import IfSet
 
@@ -171,7 +170,7 @@ class SurveyResult(StepResult):
     cluster: IfSet[ClusterIdentity | None] = None
 
 
-class Survey(Shown):
+class Survey(Message):
     """The result of `SurveyEtcd`."""
 
     etcds: list[SurveyedEtcd] = []

@@ -187,12 +187,6 @@ class RunView:
         )
 
     @property
-    def name_to_confirm(self) -> str:
-        """The name that the approver of a recovery has to type. A worker up to release 0.6.0 does not report it."""
-        planned = self.plan.recovery if self.plan else None
-        return self.progress.confirm or (planned.stateful_set if planned else "")
-
-    @property
     def can_taint_node(self) -> bool:
         """Whether the out-of-service taint would move the member's volume sooner; true if the plan is not known."""
         target = self.plan.target if self.plan else None

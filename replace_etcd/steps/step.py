@@ -204,17 +204,7 @@ async def _heartbeats(name: str) -> AsyncIterator[None]:
 
 
 def _details_of(report: Failure | Checkpoint | TransferProgress | str) -> list[object]:
-    """Return a heartbeat's details. All releases read the first as a string, so structure goes into its metadata."""
-    from temporalio import common, converter  # noqa: PLC0415
-
-    if isinstance(report, Checkpoint):
-        return [report.text, report.value]
-    text = str(report)
-    if isinstance(report, str) or (isinstance(report, Failure) and not report.has_commands):
-        return [text]
-    payload = converter.PayloadConverter.default.to_payload(text)
-    payload.metadata.update(heartbeat.as_metadata(report))
-    return [common.RawValue(payload)]
+    return [report.text, report.value] if isinstance(report, Checkpoint) else heartbeat.details_of(report)
 
 
 def report_progress(report: Failure | Checkpoint | str) -> None:

@@ -1,7 +1,7 @@
 """Decides which plans are announced to people, and with which command. No I/O.
 
 A person who asks for a plan reads that plan, but nobody reads the plan of an alert unless it is announced. The API
-marks such a plan in the run's memo, because workers of earlier releases refuse a request with an unknown field.
+marks such a plan in the run's memo, because the mark is no part of the documented request.
 """
 
 from replace_etcd.models import Message

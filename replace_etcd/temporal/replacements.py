@@ -32,7 +32,7 @@ from temporalio.client import (
     WorkflowUpdateFailedError,
     WorkflowUpdateRPCTimeoutOrCancelledError,
 )
-from temporalio.common import RawValue, WorkflowIDConflictPolicy
+from temporalio.common import WorkflowIDConflictPolicy
 from temporalio.exceptions import (
     ApplicationError,
     CancelledError,
@@ -44,19 +44,19 @@ from temporalio.exceptions import (
 from temporalio.service import RPCError, RPCStatusCode
 
 from replace_etcd import stored
-from replace_etcd.models import Input, heartbeat, kinds
+from replace_etcd.models import Input, kinds
 from replace_etcd.models.advice_text import as_markdown, printable
 from replace_etcd.models.commands import ours
 from replace_etcd.models.ending import in_short
 from replace_etcd.models.failed_replicas import FailedReplicasRequest
 from replace_etcd.models.failure import Failure
+from replace_etcd.models.heartbeat import Heartbeat, heartbeat_in
 from replace_etcd.models.kinds import RunKind
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.recovery import RecoveryRequest
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.request import DNS_LABEL, ReplacementRequest
 from replace_etcd.models.result import Outcome, Progress, ReplacementResult, one_line
-from replace_etcd.models.shown import is_known
 from replace_etcd.models.situation import Situation
 from replace_etcd.models.step_words import doing
 from replace_etcd.models.transfer import TransferProgress
@@ -82,7 +82,7 @@ NEXT_ATTEMPT = "waits for its next attempt"
 
 @dataclass(frozen=True)
 class Ending:
-    """How a run ended; `outcome` is None if the run failed without one, or has one of a newer release."""
+    """How a run ended; `outcome` is None if the run failed without one."""
 
     outcome: Outcome | None
     reason: str
@@ -310,7 +310,7 @@ async def wait_for_worker(client: Client, task_queue: str) -> bool:
 
 
 async def waits_have_worker(client: Client, task_queue: str) -> bool:
-    """Whether a worker also polls the task queue for steps that wait; an older version does not."""
+    """Whether a worker also polls the task queue for steps that wait."""
     return await _is_polled(client, waits_of(task_queue), TaskQueueType.TASK_QUEUE_TYPE_ACTIVITY)
 
 
@@ -405,36 +405,28 @@ async def _attempt_of(described: WorkflowExecutionDescription, pending: PendingA
     has_begun = pending.HasField("last_started_time")
     has_heartbeat = pending.HasField("last_heartbeat_time")
     heard_at = pending.last_heartbeat_time if has_heartbeat else pending.last_started_time
-    text, metadata = await _heartbeat(described, pending.heartbeat_details) if has_begun else (NOT_BEGUN, {})
+    beat = await _heartbeat(described, pending.heartbeat_details) if has_begun else Heartbeat(text=NOT_BEGUN)
     if pending.HasField("next_attempt_schedule_time"):  # set only during the pause before a retry
-        text = NEXT_ATTEMPT
-        metadata = {}
+        beat = Heartbeat(text=NEXT_ATTEMPT)
     failure = await _last_failure(described, pending.last_failure)
     return AttemptStatus(
         max(1, pending.attempt),
         str(failure or ""),
-        "" if text == pending.activity_type.name else text,  # by default a heartbeat has the name of the step
+        "" if beat.text == pending.activity_type.name else beat.text,  # at first, a step reports its name
         heard_at.ToDatetime(UTC) if has_heartbeat or has_begun else None,
         failure,
-        heartbeat.report_in(metadata),
-        heartbeat.transfer_in(metadata),
+        beat.failure,
+        beat.transfer,
         pending.HasField("next_attempt_schedule_time"),
     )
 
 
-async def _heartbeat(
-    described: WorkflowExecutionDescription, details: Payloads
-) -> tuple[str, dict[str, bytes]]:
-    """Return a heartbeat's text, and its metadata, which has the structured value; both empty if it has no text."""
-    if len(details.payloads) != 1:
-        return "", {}
-    converter = described.data_converter
+async def _heartbeat(described: WorkflowExecutionDescription, details: Payloads) -> Heartbeat:
+    """Return the step's last heartbeat; an empty one if it cannot be decoded, as without the key."""
     try:
-        (detail,) = await converter.decode(details.payloads, [RawValue])
-        text = converter.payload_converter.from_payload(detail.payload)
+        return heartbeat_in(await described.data_converter.decode(details.payloads))
     except (ValueError, RuntimeError):
-        return "", {}
-    return (text, dict(detail.payload.metadata)) if isinstance(text, str) else ("", {})
+        return Heartbeat()
 
 
 async def _last_failure(described: WorkflowExecutionDescription, failure: TemporalFailure) -> Failure | None:
@@ -490,14 +482,7 @@ async def ending(run: Handle) -> Ending:
                 Outcome.CANCELLED, kinds.of_type((await run.describe()).workflow_type).when_cancelled
             )
         return _failed(error.cause)
-    return _with_result(result, result.reason)
-
-
-def _with_result(result: ReplacementResult, reason: str) -> Ending:
-    if is_known(result.outcome):
-        return Ending(result.outcome, reason, result)
-    unknown = f"the run has ended as `{result.outcome}`, an outcome that this release does not know"
-    return Ending(None, f"{unknown}: {reason}" if reason else unknown, result)
+    return Ending(result.outcome, result.reason, result)
 
 
 def _failed(cause: BaseException | None) -> Ending:
@@ -508,7 +493,7 @@ def _failed(cause: BaseException | None) -> Ending:
         return Ending(None, str(cause))
     result = _detail(cause)
     if result is not None:
-        return _with_result(result, cause.message)
+        return Ending(result.outcome, cause.message, result)
     return Ending(None, cause.message, bad_input=cause.type == "InvalidInput")
 
 

@@ -62,7 +62,7 @@ def failure_of(error: BaseException, step: str = "") -> Failure:
     if isinstance(error, TimeoutError):
         return _time_out(error, step)
     if isinstance(error, ApplicationError) and error.details:
-        with suppress(ValidationError):  # a newer release may have further kinds of command
+        with suppress(ValidationError):  # not every error with details is ours
             return Failure.model_validate(error.details[0])
     message: str = getattr(error, "message", None) or ""
     if not message and isinstance(error, ApplicationError) and error.type == "TimeoutError":
@@ -72,21 +72,15 @@ def failure_of(error: BaseException, step: str = "") -> Failure:
 
 def _time_out(error: TimeoutError, step: str) -> Failure:
     """Describe a timeout, with the step's last heartbeat and its previous attempt's error, which may show why."""
-    report = str(error.last_heartbeat_details[0]) if error.last_heartbeat_details else ""
+    beat = heartbeat.heartbeat_in(error.last_heartbeat_details)
     earlier = failure_of(error.cause, step) if error.cause else None
     if error.type is TimeoutType.HEARTBEAT:
         cause = "the step stopped reporting: its process has ended, hangs or cannot reach Temporal"
     else:
         cause = "the step ran out of time"
-    has_news = report not in ("", step, str(earlier))  # at first, a step reports only its name
-    last_report = (_report_of(error) or Failure(cause=report)).prefixed("its last report")
+    has_news = beat.text not in ("", step, str(earlier))  # at first, a step reports only its name
+    last_report = (beat.failure or Failure(cause=beat.text)).prefixed("its last report")
     failure = Failure.of(Failure(cause=cause, is_timeout=True), last_report if has_news else "")
     if earlier is None or earlier == failure:
         return failure
     return Failure.of(failure, earlier.prefixed("the attempt before"))
-
-
-def _report_of(error: TimeoutError) -> Failure | None:
-    """Return the step's last heartbeat as a `Failure` with its remedies, if the payload's metadata has one."""
-    details = error.failure.timeout_failure_info.last_heartbeat_details.payloads if error.failure else []
-    return heartbeat.report_in(details[0].metadata) if details else None

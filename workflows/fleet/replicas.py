@@ -273,7 +273,7 @@ class FailedReplicas:
         if child := await self._start(row):
             try:
                 result = await child
-                await self._end(row, result.outcome_to_act_on, result.reason)
+                await self._end(row, result.outcome, result.reason)
             except ChildWorkflowError as error:
                 outcome, reason, details = _ending(error.cause)
                 self._explain(row, details.situation if details else None)
@@ -372,7 +372,7 @@ def _ending(cause: BaseException | None) -> tuple[Outcome, str, ReplacementResul
         if not cause.details:
             return Outcome.REFUSED, cause.message, None
         result = ReplacementResult.model_validate(cause.details[0])
-        return result.outcome_to_act_on, result.with_wording(cause.message), result
+        return result.outcome, result.with_wording(cause.message), result
     if isinstance(cause, CancelledError):
         return Outcome.CANCELLED, "cancelled before the member was removed", None
     return Outcome.INTERRUPTED, f"ended from outside: {cause}", None

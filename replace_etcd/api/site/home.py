@@ -132,7 +132,7 @@ async def _add_running(runs: Runs, services: Services) -> None:
         return
     # A fleet does not publish its phase, so only its query tells whether it waits.
     fleets = [run for run in running if kinds.of_type(run.workflow_type).has_children]
-    waiting = [run for run in running if _may_wait(run)]
+    waiting = [run for run in running if _phase(run) in WAITING]
     needs, by_etcd = await asyncio.gather(
         asyncio.gather(*(_ask(run, services) for run in (*fleets, *waiting[:MOST_QUERIES]))),
         open_runs.by_etcd(services, running),
@@ -158,11 +158,6 @@ async def _ask(run: WorkflowExecution, services: Services) -> Need | None:
 def _by_phase(run: WorkflowExecution, services: Services) -> Need:
     asked = question_of(APPROVAL if _phase(run) == Phase.WAITING_FOR_APPROVAL else "resolve")
     return Need(run.run_id, _title(run, services), asked.state, asked.tone)
-
-
-def _may_wait(run: WorkflowExecution) -> bool:
-    """Whether the run is in a waiting phase, or in an unknown phase of a newer release."""
-    return _phase(run) in WAITING or _phase(run) not in (None, *Phase)
 
 
 def _phase(run: WorkflowExecution) -> str | None:

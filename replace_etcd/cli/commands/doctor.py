@@ -13,6 +13,7 @@ from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.temporal import replacements, requirements, service
 from replace_etcd.temporal.worker_queries import NoAnswer, ask_worker
+from replace_etcd.version import __version__
 
 
 @options.with_temporal_options
@@ -47,7 +48,7 @@ async def doctor(*, user_cluster: options.UserCluster = None, as_json: options.A
             except (RPCError, NoAnswer):  # the checks of Temporal may name the cause
                 _print(client, None, checks, as_json=as_json)
                 raise
-    checks += report.checks if report else []
+    checks += [*warn_of_other_release(report), *report.checks] if report else []
     if invocation.is_local() and report and not as_json:  # this command is the worker, so name none
         print_doctor_report(None, [check for check in checks if check is not worker])
     else:
@@ -62,6 +63,17 @@ async def _ask_worker(client: Client, task_queue: str, request: DoctorRequest) -
     await connection.check_same_cluster(client, request.user_cluster)
     about = f" and {request.user_cluster}" if request.user_cluster else ""
     return await ask_worker(client, task_queue, request, DoctorReport, f"check the setup{about}")
+
+
+def warn_of_other_release(report: DoctorReport) -> list[Check]:
+    """Warn if the worker that has answered is of another release than this command."""
+    if report.version == __version__:
+        return []
+    evidence = (
+        f"the worker on {report.host} is release {report.version}, but this command is release {__version__}"
+    )
+    remedy = Remedy.of("run the same release as workers, API and command line")
+    return [Check.warn("release", evidence, remedy)]
 
 
 def _refuses(checks: list[Check]) -> bool:
@@ -101,14 +113,11 @@ async def _check_schedule(client: Client) -> Check:
 
 
 async def check_worker(client: Client, task_queue: str) -> Check:
-    """Check that a worker polls the main task queue, and also the task queue for long-waiting steps."""
+    """Check that a worker polls the task queue."""
     if not await replacements.wait_for_worker(client, task_queue):
         evidence = f"no worker polls the task queue {task_queue}"
         otherwise = "if your worker polls another task queue, name that queue in REPLACE_ETCD_TASK_QUEUE"
         return Check.refuse(
             "worker", evidence, Remedy.of("start a worker", ours("worker")).otherwise(otherwise)
         )
-    if not await replacements.waits_have_worker(client, task_queue):
-        evidence = replacements.no_worker_for_waits(task_queue)
-        return Check.warn("worker", evidence, Remedy.of("start a worker of this version", ours("worker")))
     return Check.ok("worker", f"polls the task queue {task_queue}")

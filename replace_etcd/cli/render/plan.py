@@ -64,8 +64,6 @@ def print_plan_to_approve(
     if verbose:
         steps = [] if progress.actions == overview.changes else progress.actions  # equal in a recovery
         _print_details(console, progress.verdicts, steps, progress.drained)
-    elif not overview.changes:  # the worker is of a release without the overview
-        _print_details(console, [], progress.actions, [pod for pod in progress.drained if pod.evict])
     print_cluster(console, progress.cluster)
     print_changes(console, overview.changes)
     print_findings(console, progress.verdicts, progress.diagnosis, offers_more=not verbose)
@@ -94,7 +92,7 @@ def print_diagnosis(console: Console, diagnosis: EtcdDiagnosis | None) -> None:
 
 
 def print_cluster(console: Console, cluster: ClusterIdentity | None) -> None:
-    """Print the Kubernetes cluster of a plan. A worker of release 0.3.0 or older names none."""
+    """Print the Kubernetes cluster of a plan."""
     if cluster:
         print_prose(console, str(cluster), label=Text("in    ", "cyan"))
 

@@ -129,7 +129,7 @@ async def test_a_user_cluster_that_may_not_be_read_hides_no_other(
     )  # until the authorizer has the new rule
     settings = Settings(namespaces=["deleted-with-its-roles", scratch.namespace])
     janitor = Janitor(interrupted, replace(interrupted.tools, cluster=worker, settings=settings))
-    found = await janitor.run(janitor.steps.find_interrupted_replacements, Search(with_recoveries=True))
+    found = await janitor.run(janitor.steps.find_interrupted_replacements, Search())
     assert [record.user_cluster for record in found.records] == [scratch.namespace]
 
 
@@ -141,16 +141,16 @@ async def test_record_of_a_recovery_is_found_and_taken_over_only_once_its_run_is
     manifest = {"metadata": {"name": "kube-etcd-replacement-recovery"}, "data": data}
     await harness.cluster.create(CONFIG_MAP, manifest, namespace)
 
-    async def verdicts(**fields: bool) -> list[JanitorAction]:
-        found = await janitor.run(janitor.steps.find_interrupted_replacements, Search(**fields))
+    async def verdicts() -> list[JanitorAction]:
+        found = await janitor.run(janitor.steps.find_interrupted_replacements, Search())
         return [each.verdict for each in found.records if each.user_cluster == namespace]
 
     harness.runs.states[harness.run_id] = Chain.RUNNING
-    assert await verdicts(with_recoveries=True) == [JanitorAction.RUNNING]
+    assert await verdicts() == [JanitorAction.RUNNING]
     with pytest.raises(LockLost):
         await janitor.run(janitor.steps.take_over_recovery, janitor.input())
     harness.runs.states[harness.run_id] = Chain.CLOSED
-    assert (await verdicts(with_recoveries=True), await verdicts()) == ([JanitorAction.INTERRUPTED], [])
+    assert await verdicts() == [JanitorAction.INTERRUPTED]
     taken = await janitor.run(janitor.steps.take_over_recovery, janitor.input())
     assert taken.note.endswith(
         "again: replace-etcd recover --user-cluster user-cluster-1 --stateful-set kube-etcd"

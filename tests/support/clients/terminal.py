@@ -125,8 +125,8 @@ async def until_it_said_something(run: replacements.Handle) -> None:
 
 
 @asynccontextmanager
-async def an_older_worker(client: Client, queue: str) -> AsyncIterator[None]:
-    """Run a worker that, like an earlier release, polls only the first of the two task queues."""
+async def a_worker_without_waits(client: Client, queue: str) -> AsyncIterator[None]:
+    """Run a worker that polls only the first of the two task queues."""
     async with Worker(
         client, task_queue=queue, workflows=[DiagnoseWorker], workflow_runner=UnsandboxedWorkflowRunner()
     ):

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from temporalio.client import Client
 
-from replace_etcd.cli.commands import doctor
 from replace_etcd.models.doctor import DoctorResult
 from replace_etcd.models.plan import Check, Verdict
-from tests.support.clients.terminal import Terminal, an_older_worker, working
+from replace_etcd.version import __version__
+from tests.support.clients.terminal import Terminal, working
 from tests.support.scripted.script import Script
 
 
@@ -19,7 +19,7 @@ async def test_reports_the_checks_of_the_worker(client: Client, terminal: Termin
     missing = Check(
         name="permissions", verdict=Verdict.REFUSE, evidence="missing: patch nodes", remedy="grant it"
     )
-    script.answers["diagnose"] = DoctorResult(checks=[missing], host="worker-0", version="0.1.0")
+    script.answers["diagnose"] = DoctorResult(checks=[missing], host="worker-0", version=__version__)
     async with working(client, script):
         people, programs = (
             await terminal("doctor"),
@@ -27,7 +27,7 @@ async def test_reports_the_checks_of_the_worker(client: Client, terminal: Termin
         )
     assert (people.code, people.err) == (3, "")
     assert "refuse  permissions        missing: patch nodes\n        Grant it." in people.out
-    assert "checked by the worker 0.1.0 on worker-0" in people.out
+    assert f"checked by the worker {__version__} on worker-0" in people.out
     assert verdicts(programs.json["checks"]) == {
         "Temporal": "ok",
         "search attributes": "ok",
@@ -38,17 +38,20 @@ async def test_reports_the_checks_of_the_worker(client: Client, terminal: Termin
     assert script.inputs["diagnose"] == {"user_cluster": "uc"}
 
 
+async def test_a_worker_of_another_release_is_named(
+    client: Client, terminal: Terminal, script: Script
+) -> None:
+    script.answers["diagnose"] = DoctorResult(checks=[], host="worker-0", version="99.0.0")
+    async with working(client, script):
+        answer = await terminal("doctor", "--json")
+    (check,) = (each for each in answer.json["checks"] if each["name"] == "release")
+    assert (answer.code, check["verdict"]) == (0, "warn")
+    assert f"worker-0 is release 99.0.0, but this command is release {__version__}" in check["evidence"]
+
+
 async def test_missing_worker_is_reported_immediately(client: Client, terminal: Terminal) -> None:
     answer = await terminal("doctor", "--json", REPLACE_ETCD_TASK_QUEUE="nobody-polls-this")
     assert answer.code == 1
     assert "no worker polls the task queue nobody-polls-this" in answer.err
     assert verdicts(answer.json["checks"])["worker"] == "refuse"
     assert answer.json["worker"] is None
-
-
-async def test_a_worker_of_an_earlier_version_is_a_warning(client: Client) -> None:
-    queue = "polled-by-an-old-worker"
-    async with an_older_worker(client, queue):
-        check = await doctor.check_worker(client, queue)
-    assert check.verdict is Verdict.WARN
-    assert f"no worker polls the task queue {queue}.waits" in check.evidence

@@ -20,7 +20,7 @@ from replace_etcd.models.janitor import JanitorAction
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.temporal import replacements, stalls
 from replace_etcd.temporal.task_queues import waits_of
-from tests.support.clients.terminal import an_older_worker, until_polled, working
+from tests.support.clients.terminal import a_worker_without_waits, until_polled, working
 from tests.support.scripted.interrupted import found, records
 from tests.support.waiting import until
 from workflows.replace_etcd_replica import ReplaceEtcdReplica
@@ -109,7 +109,7 @@ async def test_without_the_search_attributes(server, impatient, script, user_clu
 
 
 async def test_status_and_an_answer_name_the_task_that_keeps_failing(client, impatient, script, user_cluster):
-    async with an_older_worker(client, script.queue):
+    async with a_worker_without_waits(client, script.queue):
         run = await replacements.start(client, ReplacementRequest(user_cluster=user_cluster), script.queue)
         await stall_of(client, run)
         ended = await asyncio.gather(impatient("status", user_cluster), impatient("abort", user_cluster))

@@ -69,7 +69,6 @@ async def test_only_a_person_takes_over_a_recovery_that_temporal_has_lost(
     terminated(script, Phase.STOPPING, Phase.STOPPING)
     records(script, found(verdict, Phase.STOPPING, **RECOVERY))
     result = await in_time((await scripted.start_janitor(ONE | {"take_over": reason})).result())
-    assert script.inputs[FIND]["with_recoveries"]
     assert script.calls == [FIND, *(ROLLBACK if is_taken else [])]
     if is_taken:
         assert script.inputs["take_over_recovery"]["by_hand"].startswith(reason)

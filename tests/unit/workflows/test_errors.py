@@ -1,12 +1,13 @@
 """The reason of a failed step, in place of Temporal's messages for timeouts."""
 
+import json
+
 import pytest
-from temporalio.api.failure.v1 import Failure as TemporalFailure
 from temporalio.exceptions import ApplicationError, TimeoutError, TimeoutType
 
 from replace_etcd.models.commands import ours
 from replace_etcd.models.failure import Failure
-from replace_etcd.models.heartbeat import as_metadata
+from replace_etcd.models.heartbeat import details_of
 from replace_etcd.models.remedy import Remedy
 from workflows.engine.errors import failure_of
 
@@ -82,9 +83,6 @@ def test_message_without_readable_details_stays_one_statement(details):
 
 def test_remedy_of_the_last_heartbeat_stays_a_remedy():
     report = Failure(cause="waiting for the pod", remedies=[Remedy.of("see why", ours("diagnose"))])
-    error = time_out(TimeoutType.HEARTBEAT, str(report))
-    error._failure = TemporalFailure()
-    error.failure.timeout_failure_info.last_heartbeat_details.payloads.add(metadata=as_metadata(report))
-    failure = failure_of(error)
+    failure = failure_of(time_out(TimeoutType.HEARTBEAT, *json.loads(json.dumps(details_of(report)))))
     assert (failure.findings, failure.remedies) == (["its last report: waiting for the pod"], report.remedies)
     assert failure.is_timeout

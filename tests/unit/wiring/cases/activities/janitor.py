@@ -58,7 +58,7 @@ CASES = [
         interrupted,
         answers(find_deleted=[]),
         also={
-            "a sweep": [inputs(user_cluster=None, with_recoveries=True), answers(complete_audit=None)],
+            "a sweep": [inputs(user_cluster=None), answers(complete_audit=None)],
             "its run is open": [run_is(Chain.RUNNING, "earlier")],
             "its run is stuck": [
                 run_is(Chain.RUNNING, "earlier"),
@@ -73,7 +73,6 @@ CASES = [
             "it has an outcome": [record(outcome=Outcome.LEFT_INCOMPLETE)],
             "a person has it": [by_hand],
             "a recovery has a record, too": [
-                inputs(with_recoveries=True),
                 answers(
                     {
                         "JanitorActivities._records": InTurn([], [Named("its record")]),
