@@ -16,6 +16,7 @@ def large(scripted, compared, *, in_place):
     scripted.script.answers |= {
         "preflight": PreflightResult(plan=plan),
         "create_utility_pod": UtilityPodReady(uid="1", sets_aside=True),
+        "create_learner_pod": UtilityPodReady(uid="1", sets_aside=True),
         "clean_data_directory": LeftInPlace(kept=[KEPT]),
         "verify_replacement": MembersSeen(members=VOTERS, etcd=EtcdNow(voters=3, healthy=3)),
         "compare_members": compared,
@@ -25,8 +26,9 @@ def large(scripted, compared, *, in_place):
     return scripted.script
 
 
-async def test_equal_members_let_the_run_delete_the_old_data(scripted):
-    script = large(scripted, DataCompared(is_equal=True), in_place=False)
+@pytest.mark.parametrize("in_place", [False, True])
+async def test_equal_members_let_the_run_delete_the_old_data(scripted, in_place):
+    script = large(scripted, DataCompared(is_equal=True), in_place=in_place)
     result = await scripted.run()
     assert (result.outcome, result.kept, result.etcd.data) == (Outcome.REPLACED, [], "")
     assert script.inputs["clean_data_directory"]["sets_aside"]
