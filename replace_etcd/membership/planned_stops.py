@@ -177,15 +177,15 @@ async def _why_hooks_cost_data(
 
 
 def _remedy_for_hook(target: RecoveryTarget, *, serves: bool) -> Remedy:
-    take_out = Remedy.of("take the hook out of the pod template, with updateStrategy OnDelete")
     if serves:
-        return take_out.then("replace the members one at a time").then_start_again()
-    disarm = Remedy.of("empty the hook's script in each running pod, if the hook has one").then_start_again()
-    if target.keeps_pods:
+        take_out = Remedy.of("take the hook out of the pod template, with updateStrategy OnDelete")
+        return take_out.then("replace the members one at a time")
+    disarm = Remedy.of("empty the hook's script in each running pod")
+    if target.keeps_pods:  # the data may end with the pods
         return disarm
     return disarm.otherwise(
-        f"copy all files off each volume, scale {target.stateful_set} to 0, put back the files that the hook has"
-        f" deleted, and {START_AGAIN}"
+        f"if that is not possible, copy all files off each volume, scale {target.stateful_set} to 0, put back the"
+        f" files that the hook has deleted, and {START_AGAIN}"
     )
 
 
