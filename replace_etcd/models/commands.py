@@ -20,7 +20,7 @@ TEMPORAL_PROFILE = ("--config-file", "--profile")
 
 @dataclass(frozen=True)
 class Spelling:
-    """How a person calls our program and kubectl. The defaults are the spelling of released strings."""
+    """How a person calls our program and kubectl. The defaults are the spelling of published strings."""
 
     program: str = "replace-etcd"
     namespace_option: str = NAMESPACE
