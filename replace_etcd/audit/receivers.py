@@ -206,9 +206,6 @@ def _further_resolutions(notice: Notice, routing_key: str, admin_cluster: str) -
         return []
     usual = _usual_id(notice, admin_cluster)
     keys = [_dedup_key(usual, event) for event in OWN_ALERT]
-    # A worker of an earlier release may have triggered an alert with this key.
-    if usual != notice.workflow_id:
-        keys.append(_dedup_key(notice.workflow_id, notice.event))
     keys += _plan_keys(notice, admin_cluster).values()
     return [pagerduty(notice, routing_key) | {"dedup_key": key} for key in keys]
 

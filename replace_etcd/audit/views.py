@@ -78,7 +78,7 @@ class ReplacementView(Message):
     approval_channel: str = Field(default="", exclude_if=lambda name: not name)
     """`web_page`, `http_api`, `command_line`, `temporal_update` or `temporal_signal`."""
     approval_verified: bool | None = Field(default=None, exclude_if=lambda is_verified: is_verified is None)
-    """Whether the approver has presented a token; None without an approval, and in runs of releases up to 0.4.0."""
+    """Whether the approver has presented a token; None without an approval, or if that is not recorded."""
     procedure: str = Field(default="", exclude_if=lambda name: not name)
     """Set only for a recovery whose plan has chosen a procedure, such as `free-space` or `add-members`."""
 

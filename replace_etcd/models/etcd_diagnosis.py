@@ -254,7 +254,6 @@ class EtcdDiagnosis(Message):
     root_cause: IfSet[RootCause | None] = None
     doubts: IfSet[list[Doubt]] = []
     next: IfSet[NextAction | None] = None
-    """None in a diagnosis of release 0.3.0 or older."""
     causes: IfSet[list[Statement]] = []
     """The first part of `summary`, as statements for people. Members with the same finding share one statement."""
     state: IfSet[str] = ""

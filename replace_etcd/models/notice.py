@@ -94,7 +94,7 @@ def event_in_words(event: WaitReason | Outcome, action: str = "", told: Situatio
 
 
 def _statements(notice: Notice, state: Sequence[str]) -> list[str]:
-    """Return the lines of etcd's `state`, then what has happened. A notice up to release 0.3.0 has only a reason."""
+    """Return the lines of etcd's `state`, then what has happened. Without a situation, the reason is shown."""
     situation = notice.situation or Situation(cause=notice.reason)
     action = notice.procedure or notice.action
     what = subject_in_words(action, notice.replica) or unnamed_subject(notice.event)

@@ -122,7 +122,7 @@ class SnapshotInput(StepInput):
     utility_uid: str
     required: bool = False
     may_copy_later: IfSet[bool] = False
-    """Whether the workflow can run `copy_snapshot`, which those of releases up to 0.4.0 cannot."""
+    """Whether the workflow runs `copy_snapshot` afterwards, so that this step may leave the copy out."""
 
 
 class SnapshotToCopy(Message):

@@ -209,8 +209,8 @@ class Attempt:
     async def end_with_result(self) -> None:
         """Give up the record after a successful step, without a write. Any later check by this attempt fails.
 
-        The next step's input shows that this step has returned, so the next step does not wait for the lease. Workflows
-        of earlier releases do not send that information; for them the record is released with `end`.
+        The next step's input shows that this step has returned, so the next step does not wait for the lease. If the
+        fence lacks that information, the record is released with `end`.
         """
         self.is_deferred = False
         if self._input.fence.unsettled is None:

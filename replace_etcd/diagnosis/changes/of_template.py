@@ -240,7 +240,7 @@ def release_for_data(_: Finding, member: MemberEvidence, templates: Templates) -
         container.image for container in (*serving, *_earlier_containers(member.container, templates))
     ]
     release = release_of_data(member.logs.current + member.logs.previous)
-    why = f"etcd {release} has written the data, and an older release cannot open it" if release else ""
+    why = f"etcd {release} has written the data, and an older version cannot open it" if release else ""
     for revision in templates.proven:
         if image_for_data(own, release, [revision.template.find_container(member.container).image], ()):
             return _return_to(revision, templates, why=why or FAILS_SINCE_CHANGE)

@@ -16,7 +16,7 @@ from tests.support.faults import user_cluster
 from tests.support.product import WITHIN, product_on_model
 from tests.support.releases.keep_state import IN_PLACE, WITH_NEW_VOLUME, answers_of, confirm_node_down
 from tests.support.releases.kept import RELEASES, stored_by, without_withdrawn_advice
-from tests.support.releases.names import changes
+from tests.support.releases.names import changes, without_unread_fields
 from tests.support.suite.command_server import WORKER, program
 
 pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(900)]
@@ -113,8 +113,8 @@ async def test_each_record_keeps_its_values(release):
     records = [each["object"]["data"] for each in state["objects"] if each["resource"][1] == "configmaps"]
     assert len(records) == len(state["etcd"].keys() - ENDED)
     for released in records:
-        now = record_from(released).model_dump_json()
-        assert [*changes(json.loads(released[RECORD]), json.loads(now), "record", values=True)] == []
+        before, now = json.loads(released[RECORD]), json.loads(record_from(released).model_dump_json())
+        assert [*changes(without_unread_fields(before), now, "record", values=True)] == []
 
 
 @pytest.mark.tier("ci")

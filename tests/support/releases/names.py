@@ -76,6 +76,14 @@ WITHDRAWN = {"evidence": ["not recorded"], "occasion": "with the data on the vol
 """What the audit of 0.6.0 said of a repair, although the evidence was recorded, and no volume was read."""
 
 
+def without_unread_fields(record):
+    """Return a stored record without the fields that no step reads. In place, the learner Pod always comes first."""
+    record.pop("histories_to_keep", None)
+    for name in ("learner_pod_comes_first", "member_labels"):
+        (record["pins"] or {}).pop(name, None)
+    return record
+
+
 def changes(released, now, place, *, values=False):
     """Which fields of a JSON value are missing now, and with `values`, which have another value."""
     if isinstance(released, dict) and isinstance(now, dict):

@@ -14,7 +14,7 @@ from replace_etcd.kubernetes.pods.wipe import old_data_on_volume
 from replace_etcd.models.record import RECORD
 from replace_etcd.stored import record_from
 from tests.support.releases.kept import STATE, releases_with, stored_by
-from tests.support.releases.names import changes
+from tests.support.releases.names import changes, without_unread_fields
 
 OPTIONAL_PINS = {
     *(
@@ -34,8 +34,6 @@ OPTIONAL_PINS = {
         "utility_node",
     ),
 }
-IMPLIED_PINS = ("learner_pod_comes_first", "member_labels")
-"""No step reads them: in place, the learner Pod always comes first."""
 OWN = "replace-etcd/"
 each_release_in_place = pytest.mark.parametrize("release", releases_with("lab/only_copy.json.xz"))
 
@@ -54,9 +52,7 @@ def test_each_record_keeps_its_optional_fields(moments):
     """A worker that dropped a field would write the record without it, and a later rollback would miss the field."""
     pins = set()
     for name, stored in moments.items():
-        released = json.loads(stored["record"][RECORD])
-        for field in IMPLIED_PINS:
-            (released["pins"] or {}).pop(field, None)
+        released = without_unread_fields(json.loads(stored["record"][RECORD]))
         now = json.loads(record_from(stored["record"]).model_dump_json())
         assert [*changes(released, now, name, values=True)] == []
         pins.update(released["pins"] or ())
