@@ -80,6 +80,7 @@ from replace_etcd.steps.step import options_of
 from replace_etcd.steps.step_errors import StepErrors
 from replace_etcd.steps.toolbox import TemporalIdentity, Toolbox
 from replace_etcd.temporal import access_control, replacements, service, upkeep
+from replace_etcd.temporal.other_formats import IDENTITY_SUFFIX, OtherFormats
 from replace_etcd.temporal.task_queues import waits_of
 from replace_etcd.version import __version__
 from workflows.engine.delivery import DeliverAudit
@@ -89,6 +90,16 @@ from workflows.replace_etcd_replica import ReplaceEtcdReplica
 from workflows.replace_failed_replicas import ReplaceFailedReplicas
 from workflows.restore_interrupted import RestoreInterruptedReplacement
 
+WORKFLOWS = [
+    ReplaceEtcdReplica,
+    ReplaceFailedReplicas,
+    RecoverEtcd,
+    RestoreInterruptedReplacement,
+    DiagnoseWorker,
+    DiscoverEtcd,
+    SurveyEtcd,
+    DeliverAudit,
+]
 ACTIVITIES: dict[type, list[Callable[..., Any]]] = {
     PreflightActivities: [PreflightActivities.preflight],
     RecordActivities: [
@@ -284,6 +295,7 @@ async def working(
         "interceptors": [StepErrors(), *interceptors, logs.StepLogs()],
         # By default the SDK hashes the code of every imported module, which delays each local command.
         "build_id": __version__,
+        "identity": client.identity + IDENTITY_SUFFIX,
         # Cancellation reaches an activity through its heartbeats, which by default are throttled for 8 of 10 seconds.
         "max_heartbeat_throttle_interval": timedelta(seconds=2),
         "graceful_shutdown_timeout": timedelta(seconds=settings.graceful_shutdown_seconds),
@@ -291,16 +303,7 @@ async def working(
     steps = Worker(
         client,
         task_queue=settings.task_queue,
-        workflows=[
-            ReplaceEtcdReplica,
-            ReplaceFailedReplicas,
-            RecoverEtcd,
-            RestoreInterruptedReplacement,
-            DiagnoseWorker,
-            DiscoverEtcd,
-            SurveyEtcd,
-            DeliverAudit,
-        ],
+        workflows=WORKFLOWS,
         activities=activities,
         # Only the tests run the workflows in Temporal's sandbox, which detects non-determinism. The sandbox costs CPU
         # time for each task and payload, and reimports the workflow's modules for each run.
@@ -369,7 +372,10 @@ async def serve(
     """
     log = structlog.get_logger()
     keeper = upkeep.Upkeep(client, settings)
+    other_formats = OtherFormats(client, settings.task_queue)
+    await first_of(stop.wait(), other_formats.wait_for_other_workers())
     while not stop.is_set():
+        await other_formats.upgrade_once()  # first, so that this worker runs no step of an older run
         known_id = await upkeep.namespace_id(client)
         tools = await toolbox_of(client, cluster, settings)
         async with working(client, tools, interceptors):
@@ -380,7 +386,8 @@ async def serve(
                 kubernetes=kubernetes,
                 namespace=client.namespace,
             )
-            await first_of(stop.wait(), keeper.until_lost(known_id, has_schedule=has_schedule))
+            until_lost = keeper.until_lost(known_id, has_schedule=has_schedule)
+            await first_of(stop.wait(), until_lost, other_formats.keep_upgrading())
             if stop.is_set():
                 log.info("worker stops", grace_seconds=settings.graceful_shutdown_seconds)
                 return

@@ -81,6 +81,7 @@ class DoctorActivities(Activities):
             "rights": self._rights(user_cluster),
             "kinds of run": self._kinds_of_run(user_cluster),
             "janitor": self._janitor(),
+            "upgrade": self._upgrade(),
             "stop": self._stop(),
             "node lock": self._node_lock(),
             "settings": self._settings(user_cluster),
@@ -172,6 +173,11 @@ class DoctorActivities(Activities):
         if missing:
             evidence += "; the changes of a terminated replacement would not be restored"
         yield Check.require("permissions, janitor", not missing, evidence, GRANT_LIST)
+
+    async def _upgrade(self) -> AsyncIterator[Check]:
+        """Name the open runs that another release has begun, and that this worker has not continued."""
+        for why in await self._tools.runs.why_not_continued(self._tools.settings.task_queue):
+            yield Check.warn("upgrade", why.description, why.remedies[0])
 
     async def _stop(self) -> AsyncIterator[Check]:
         """Refuse while the emergency stop exists, a ConfigMap that forbids replacements."""

@@ -17,18 +17,22 @@ from replace_etcd.models import changed, kinds
 from replace_etcd.models.errors import NotYet
 from replace_etcd.models.failed_replicas import ReplacementEnded, RunningQuery, RunningReplacements
 from replace_etcd.models.record import Record
+from replace_etcd.models.request import SignedReason
 from replace_etcd.models.reset import ResetExamined, ResetQuestion
 from replace_etcd.models.result import Outcome
 from replace_etcd.models.steps import RunReference, StepResult
 from replace_etcd.record.fence import LEASE
 from replace_etcd.record.node_holders import read_record
+from replace_etcd.runs.earlier_runs import before_upgrade
 from replace_etcd.steps.step import FIRST, report_progress, step
 from replace_etcd.temporal import any_id, replacements
 from replace_etcd.temporal.admin_clusters import prefix_of
 from replace_etcd.temporal.search_attributes import FAILED_REPLICA, USER_CLUSTER
+from replace_etcd.temporal.upgrades import is_upgrade
 
 TURN_SECONDS = 60.0
 RECORD_SECONDS = 1.0
+HAD_ENDED = SignedReason(by="replace-etcd", reason="the run had ended before the upgrade")
 
 
 class RunActivities(Activities):
@@ -55,6 +59,8 @@ class RunActivities(Activities):
         info = activity.info()
         found = await self._tools.runs.reset_of(info.workflow_id or "", info.workflow_run_id or "")
         record = await self._own_record(question) if question.user_cluster else None
+        if found.upgraded_from:
+            found = await self._with_earlier_runs(found, question, record)
         if record is None:
             return found
         return changed(
@@ -64,6 +70,19 @@ class RunActivities(Activities):
             recovery=record.recovery,
             previous_run_ids=record.previous_run_ids,
         )
+
+    async def _with_earlier_runs(
+        self, found: ResetExamined, question: ResetQuestion, record: Record | None
+    ) -> ResetExamined:
+        """Add what the histories from before an upgrade show."""
+        histories = await self._tools.runs.histories_of(
+            activity.info().workflow_id or "", found.upgraded_from
+        )
+        before = before_upgrade(histories, question.user_cluster, record)
+        before = changed(before, needs_verified_approval=self._tools.settings.only_verified_approvals)
+        # Temporal also resets a run that has ended a moment before.
+        stop = found.stop or (None if is_upgrade(histories[-1].events[-1]) else HAD_ENDED)
+        return changed(found, before_upgrade=before, stop=stop)
 
     async def _own_record(self, question: ResetQuestion) -> Record | None:
         """Return the record if it is this workflow's, once no attempt from before the reset can change anything.

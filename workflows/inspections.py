@@ -10,6 +10,7 @@ from temporalio import workflow
 
 from workflows.engine.activities import start
 from workflows.engine.answers import accept
+from workflows.engine.format import state_format
 
 with workflow.unsafe.imports_passed_through():
     from activities.discovery import DiscoveryActivities
@@ -30,6 +31,7 @@ class DiscoverEtcd:
     @workflow.run
     async def run(self, submitted: Any = None) -> Discovery:
         """Run the workflow; `submitted` is the JSON of a `DiscoveryRequest`, or nothing."""
+        state_format()
         request = accept(DiscoveryRequest, submitted or {})
         summary = f"etcd in {request.user_cluster or 'the cluster'}"
         seen = await start(DiscoveryActivities.discover_etcd, request, summary)
@@ -49,6 +51,7 @@ class SurveyEtcd:
     @workflow.run
     async def run(self, submitted: Any = None) -> Survey:
         """Run the workflow; `submitted` is the JSON of a `SurveyRequest`, or nothing."""
+        state_format()
         request = accept(SurveyRequest, submitted or {})
         summary = f"health of etcd in {request.user_cluster or 'the cluster'}"
         found = await start(SurveyActivities.survey_etcd, request, summary)
@@ -70,6 +73,7 @@ class DiagnoseWorker:
     @workflow.run
     async def run(self, submitted: Any = None) -> DoctorReport:
         """Run the workflow; `submitted` is the JSON of a `DoctorRequest`, or nothing."""
+        state_format()
         request = accept(DoctorRequest, submitted or {})
         about = f" and {request.user_cluster}" if request.user_cluster else ""
         summary = f"the access to the cluster{about}"

@@ -15,8 +15,10 @@ from temporalio.exceptions import ApplicationError
 
 from workflows.engine.answers import accept
 from workflows.engine.errors import StepFailed, Stopped
+from workflows.engine.format import state_format
 from workflows.engine.run import RunWorkflow
 from workflows.recovery.confirmation import confirm_plan
+from workflows.recovery.holds import hold_again
 from workflows.recovery.procedures import Definition, procedure_of
 from workflows.recovery.rollback import roll_back, roll_back_and_end, take_up
 from workflows.recovery.run import LEFT_SWITCHED, Ended, Run
@@ -48,6 +50,7 @@ class RecoverEtcd(RunWorkflow):
     @workflow.run
     async def run(self, submitted: Any = None) -> ReplacementResult:
         """Run the workflow; `submitted` is the JSON of a `RecoveryRequest`."""
+        state_format()
         self._run.report.begin(accept(RecoveryRequest, submitted))
         self.listen()
         return await self._carry_out(self._recover)
@@ -58,6 +61,9 @@ class RecoverEtcd(RunWorkflow):
         try:
             if unfinished:
                 await take_up(run, unfinished)  # rolls back, unless the switch has begun
+                await hold_again(run, unfinished)
+            if declined := run.questions.declined_by:  # before a reset
+                raise Ended(Outcome.DECLINED, declined)  # noqa: TRY301 - every end rolls back
             await self._plan()
             if not self._is_still_approved():
                 await self._wait_for_approval()

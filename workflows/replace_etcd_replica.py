@@ -16,6 +16,7 @@ from temporalio import workflow
 from workflows.engine.activities import start
 from workflows.engine.answers import accept
 from workflows.engine.errors import Halted, StepFailed, Stopped
+from workflows.engine.format import state_format
 from workflows.engine.run import RunWorkflow
 from workflows.replacement import planning
 from workflows.replacement.parent import Parent
@@ -60,6 +61,7 @@ class ReplaceEtcdReplica(RunWorkflow):
 
         Only `ReplaceFailedReplicas` passes `approved`, after people have approved this plan together with others.
         """
+        state_format()
         self._run.report.begin(accept(ReplacementRequest, submitted))
         parent = Parent(approved) if approved else None
         self._run.audit.parent = parent
@@ -82,13 +84,15 @@ class ReplaceEtcdReplica(RunWorkflow):
             # Both start an activity beside the steps, so that a survivor that loses its pod gets a new one. The second
             # also halts the run if somebody deletes the etcd.
             with _letting_survivors_start(run), watchdog_of_etcd(run):
-                return await self._replace_members(is_planned=not may_take_up)
+                return await self._replace_members(unfinished if may_take_up else None)
         except Halted as deletion:
             await release_deleted_etcd(run, str(deletion))
 
     async def _plan_and_approve(self, parent: Parent | None) -> ReplacementResult | None:
         """Return the result of a dry run, or None if the replacement may begin. Otherwise end the workflow."""
         run = self._run
+        if declined := run.questions.declined_by:  # before a reset
+            run.report.fail(Outcome.DECLINED, declined)
         try:
             await planning.make_plan(run)
             if run.request.dry_run:
@@ -107,12 +111,12 @@ class ReplaceEtcdReplica(RunWorkflow):
             await run.report.end_as_cancelled(planning.nothing_changed(run))
         return None
 
-    async def _replace_members(self, *, is_planned: bool) -> ReplacementResult:
+    async def _replace_members(self, unfinished: ResetExamined | None) -> ReplacementResult:
         """Run the procedure until every failed member is replaced, with a new plan before each repetition."""
         run = self._run
         replicas = run.target.replicas
-        if not is_planned:
-            await self._plan_after_reset()
+        if unfinished:
+            await self._plan_after_reset(unfinished)
         while True:
             try:
                 await PROCEDURES[run.target.procedure.name].replace_member(run)
@@ -139,8 +143,10 @@ class ReplaceEtcdReplica(RunWorkflow):
             await run.rollback.roll_back(error)
         await run.rollback.hold(error, run.request.limits)
 
-    async def _plan_after_reset(self) -> None:
+    async def _plan_after_reset(self, unfinished: ResetExamined) -> None:
         """Continue what the record shows. If the new plan refuses or is not approved, roll back or hold."""
+        if hold := self._run.hold_to_repeat(unfinished):
+            await self._run.rollback.hold(hold, self._run.request.limits)
         try:
             await planning.plan_again(self._run)
         except (Stopped, StepFailed) as error:

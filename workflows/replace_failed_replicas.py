@@ -16,6 +16,7 @@ from temporalio.exceptions import ApplicationError
 
 from workflows.engine.answers import Rejections, TakesAnswers, accept
 from workflows.engine.audit import AuditTrail
+from workflows.engine.format import state_format
 from workflows.engine.questions import APPROVAL
 from workflows.engine.report import ERROR_TYPES
 from workflows.engine.resets import Resets
@@ -45,6 +46,7 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.in_words import counted
     from replace_etcd.models.overview import changes_of_replicas, findings_of_replicas
     from replace_etcd.models.phase import Phase
+    from replace_etcd.models.reset import BeforeUpgrade
     from replace_etcd.models.result import Outcome, Overview, Progress, Step
     from replace_etcd.models.situation import Situation
     from replace_etcd.runs.answers import needing_token
@@ -80,6 +82,7 @@ class ReplaceFailedReplicas(TakesAnswers):
     @workflow.run
     async def run(self, submitted: Any = None, state: Continued | None = None) -> FailedReplicasResult:
         """Run the workflow; `submitted` is the JSON of a `FailedReplicasRequest`, or nothing."""
+        state_format()
         self._replicas.request = request = accept(FailedReplicasRequest, submitted or {})
         where = request.node or "the cluster"
         # `told` counts the audit events from before the continue-as-new, so that their numbering continues.
@@ -108,22 +111,40 @@ class ReplaceFailedReplicas(TakesAnswers):
 
     async def _find_and_replace(self) -> tuple[Outcome, str]:
         replicas = self._replicas
+        before = await self._examine_reset() or BeforeUpgrade()
+        if before.result:
+            return before.result.outcome, "the run had ended before the upgrade"
+        if before.declined:
+            self._approval.declined = before.declined
+            return Outcome.DECLINED, f"{self._approval.declined_by}; no replacement was started"
         if not replicas.state.replicas:
             await replicas.find()
-            self._audit_replica_count()
+        replicas.adopt(before.fleet.children if before.fleet else [])
+        self._audit_replica_count()
+        unplanned = replicas.at(Stage.FOUND)
         while found := replicas.at(Stage.FOUND)[:PLANS_AT_ONCE]:
             await replicas.plan_all(found)
             self._publish()
             await self._continue_as_new_if_needed()
+        await self._approval.recall(before, unplanned)
         planned = replicas.at(Stage.PLANNED)
         if replicas.request.dry_run:
             return Outcome.PLANNED if planned else Outcome.REFUSED, ""
-        if planned and not replicas.state.approved and (why := await self._approval.why_not_approved()):
-            return Outcome.DECLINED, f"{why}; no replacement was started"
-        # Temporal repeats an approval after a reset of the workflow. Notice such a reset before any child starts.
-        self._resets.note_approval()
+        if planned and not replicas.state.approved:
+            if why := await self._approval.why_not_approved():
+                has_children = any(row.started_at for row in replicas.state.replicas)
+                return Outcome.DECLINED, why if has_children else f"{why}; no replacement was started"
+            # Temporal repeats an approval after a reset of the workflow. Notice such a reset before any child starts.
+            self._resets.note_approval()
         reason = await self._replace_all()
         return self._worst_outcome(), reason
+
+    async def _examine_reset(self) -> BeforeUpgrade | None:
+        """A reset forgets that somebody has cancelled the workflow, so the earlier history is searched for that."""
+        reset = await self._resets.examine_new(self._phase)
+        if reset and reset.stop:
+            raise asyncio.CancelledError
+        return reset.before_upgrade if reset else None
 
     def _worst_outcome(self) -> Outcome:
         """Some replicas have no outcome: a child may hold, others never start, or somebody else's run has them."""
@@ -142,9 +163,7 @@ class ReplaceFailedReplicas(TakesAnswers):
             why = replicas.too_many_failures() if replicas.at(Stage.PLANNED) else ""
             if why and (left := await self._approval.why_stopped_by_failures(why)):
                 return left
-            # A reset forgets that somebody has cancelled the workflow, so the earlier history is searched for that.
-            if (reset := await self._resets.examine_new(self._phase)) and reset.stop:
-                raise asyncio.CancelledError
+            await self._examine_reset()
             chosen = replicas.next(replicas.request.at_once - len(tasks))
             tasks += [asyncio.create_task(replicas.replace(each)) for each in chosen]
             self._publish()

@@ -19,6 +19,7 @@ from workflows.engine.answers import accept
 from workflows.engine.audit import of_interrupted
 from workflows.engine.delivery import hand_over
 from workflows.engine.errors import GIVES_UP, StepFailed, failure_of
+from workflows.engine.format import state_format
 from workflows.engine.run import outlast_cancellation
 from workflows.engine.steps import StepRunner
 from workflows.recovery.rollback import roll_back_or_close
@@ -81,6 +82,7 @@ class RestoreInterruptedReplacement:
 
         The workflow ignores a cancellation, because it only runs compensations.
         """
+        state_format()
         request = accept(RestoreRequest, submitted or {})
         ignore = partial(workflow.logger.warning, "a restoration cannot be cancelled")
         return (await outlast_cancellation(self._work(request), ignore)).result()

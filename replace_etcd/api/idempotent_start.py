@@ -25,6 +25,7 @@ from replace_etcd.runtime.polling import polls
 from replace_etcd.temporal import replacements, stalls
 from replace_etcd.temporal.admin_clusters import prefix_of
 from replace_etcd.temporal.any_id import describe, literal
+from replace_etcd.temporal.upgrades import audited_as
 
 MEMO = "request_key"
 OTHER_START_TIMEOUT_SECONDS = 9.0
@@ -208,7 +209,8 @@ async def _start(
 async def _find_newest_run(client: Client, workflow_id: str, key: Key) -> str | None:
     """The newest run of the workflow id, if this key started it."""
     described = await describe(client, workflow_id)
-    return described.run_id if described and (await described.memo()).get(MEMO) == key.text else None
+    is_own = described and (await described.memo()).get(MEMO) == key.text
+    return await audited_as(client, described) if described and is_own else None
 
 
 async def _find_older_run(services: Services, workflow_id: str, key: Key) -> str | None:
@@ -216,7 +218,7 @@ async def _find_older_run(services: Services, workflow_id: str, key: Key) -> str
     async with temporal_errors():
         async for run in services.client.list_workflows(f"WorkflowId = {literal(workflow_id)}"):
             if (await run.memo()).get(MEMO) == key.text:
-                return run.run_id
+                return await audited_as(services.client, run)
     return None
 
 

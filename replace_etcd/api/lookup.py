@@ -20,7 +20,7 @@ from replace_etcd.audit.views import Filters, Page, ReplacementDetails
 from replace_etcd.models import kinds
 from replace_etcd.models.failure import Failure
 from replace_etcd.runs.view import FoundRun, RunView, read_run
-from replace_etcd.temporal import any_id, replacements
+from replace_etcd.temporal import any_id, replacements, upgrades
 
 T = TypeVar("T")
 UUID = any_id.UUID
@@ -81,8 +81,8 @@ async def find(services: Services, name: str) -> FoundRun:
     """
     errors: list[str] = []
     details = await _find_details(services, name, errors) if UUID.fullmatch(name) else None
-    if described := await _describe(services, name, details, errors):
-        run_id = _audited_as(described)
+    if found := await _describe(services, name, details, errors):
+        described, run_id = found
         if details is None or details.replacement.run_id != run_id:
             details = await _find_details(services, run_id, errors)
         return FoundRun(described.id, run_id, described, details)
@@ -127,11 +127,6 @@ def _in_audit(details: ReplacementDetails) -> FoundRun:
     return FoundRun(details.replacement.workflow_id, details.replacement.run_id, None, details)
 
 
-def _audited_as(run: WorkflowExecutionDescription) -> str:
-    """Return the run's id in the audit. A fleet keeps its first id there when it continues as new."""
-    return (kinds.of_type(run.workflow_type).continues_as_new and run.raw_info.first_run_id) or run.run_id
-
-
 def admin_cluster_of(services: Services, found: FoundRun) -> str:
     """The name of the admin cluster whose worker executes the run; empty if it is unnamed or Temporal lacks the run."""
     task_queue = found.described.task_queue if found.described else None
@@ -149,12 +144,15 @@ async def _find_details(services: Services, name: str, errors: list[str]) -> Rep
 
 async def _describe(
     services: Services, name: str, details: ReplacementDetails | None, errors: list[str]
-) -> WorkflowExecutionDescription | None:
-    """Temporal's description of the run; None if it is not found, cannot be read, or is of another workflow type."""
+) -> tuple[WorkflowExecutionDescription, str] | None:
+    """Temporal's description of the run, and its id in the audit; None if it is not found, or cannot be read."""
     try:
         async with asyncio.timeout(TEMPORAL_TIMEOUT_SECONDS):
             found = await _in_temporal(services, name, details)
-            return found and await any_id.last_of_chain(services.client, found)
+            if found is None:
+                return None
+            last = await upgrades.last_of_chain(services.client, found)
+            return last, await upgrades.audited_as(services.client, last)
     except (RPCError, TimeoutError) as error:
         errors.append(f"Temporal does not answer: {str(error) or 'timeout'}")
         return None

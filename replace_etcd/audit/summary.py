@@ -78,7 +78,7 @@ def summary_of(details: ReplacementDetails) -> Summary:
         cause=_cause(details) or placeholder,
         evidence=_evidence(details) or placeholder,
         requested=_requested(details),
-        approved=[_approved(details), *_four_eyes(details), *_other_answers(details)],
+        approved=[_approved(details), *_four_eyes(details), *dict.fromkeys(_other_answers(details))],
         acted_as=[*dict.fromkeys(step.acted_as for step in details.steps if step.acted_as)] or placeholder,
         changed=changes_of(details),
         lost=placeholder if is_fleet else losses_of(details),
@@ -172,6 +172,8 @@ def _requested(details: ReplacementDetails) -> list[str]:
 
 
 def _reset(step: StepView) -> str:
+    if step.evidence.get("upgraded_from"):
+        return f"an upgrade of replace-etcd continued the run at {_moment(step.started_at)}"
     found = step.note or step.error
     return f"somebody reset the workflow in Temporal, which the run noticed at {_moment(step.started_at)}: {found}"
 

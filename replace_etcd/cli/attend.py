@@ -30,10 +30,11 @@ from replace_etcd.models.phase_tables import Changes, Standing
 from replace_etcd.models.recovery import RecoveryApproval
 from replace_etcd.models.request import Approval, Choice, Resolution, SignedReason
 from replace_etcd.models.result import Progress, Step
+from replace_etcd.models.workflow_format import FORMAT
 from replace_etcd.runs import answers
 from replace_etcd.runs.answers import APPROVAL
 from replace_etcd.runtime.gather import first_of
-from replace_etcd.temporal import any_id, replacements, search_attributes
+from replace_etcd.temporal import any_id, other_formats, replacements, search_attributes
 
 if TYPE_CHECKING:
     from replace_etcd.local.session import Session
@@ -86,20 +87,15 @@ def how_to_go_on(run: Run, *, can_roll_back: bool | None = None) -> list[Part]:
 
 def suspension(run: Run) -> str:
     """The state in which a suspended run has left the cluster, and how to continue the run."""
-    return _needs_newer_release(run) or text_of([f"{standing_of(run).words}\n", *how_to_go_on(run)])
+    return text_of([f"{standing_of(run).words}\n", *how_to_go_on(run)])
 
 
-def require_known_phase(run: Run) -> None:
-    """Refuse to continue a run of a newer release: this release's worker cannot replay its history."""
-    if why := _needs_newer_release(run):
-        raise CliError(why, Exit.REFUSED)
-
-
-def _needs_newer_release(run: Run) -> str:
-    phase = run.typed_search_attributes.get(search_attributes.PHASE)
-    if phase in (None, *Phase):
-        return ""
-    return f"{run.id} is suspended in the phase {phase}: continue it with the newer release that started it"
+async def require_own_format(client: Client, run: Run) -> None:
+    """Refuse to answer the question of another release: after the upgrade, the run plans again before it asks."""
+    begun = await other_formats.open_run(client, run.id, run.run_id)
+    if begun and begun.format < FORMAT:
+        why = f"an older release has begun {run.id}, so the run has to continue before it takes an answer\n"
+        raise CliError([why, *how_to_go_on(run)], Exit.REFUSED)
 
 
 class Approver:
@@ -183,6 +179,9 @@ class Attendant:
 
     async def attend(self, first: Callable[[], Awaitable[None]] | None = None) -> replacements.Ending:
         """Return how the run has ended; raise `CliError` if it is left suspended. No step runs before `first` ends."""
+        # The lock of the task queue proves that no older worker polls.
+        if left := await other_formats.OtherFormats(self._client, self._run.task_queue).upgrade():
+            raise CliError(left[0], Exit.REFUSED)
         with self._catching_signals():
             while True:
                 await self._start_worker(first)
@@ -272,7 +271,9 @@ class Attendant:
     async def _follow(self, run: Run) -> replacements.Ending:
         async def on_progress(progress: Progress, view: ProgressView) -> None:
             open_questions = [await self._handle(run, progress, view)]
-            children = _children_of(await open_run(self._client, run.id))
+            # After an upgrade or a continue-as-new, only the fleet itself knows its replacements.
+            running = progress.overview.running if progress.overview else {}
+            children = [*dict.fromkeys([*_children_of(await open_run(self._client, run.id)), *running])]
             for child in [await open_run(self._client, each) for each in children]:
                 if child and child.workflow_type in kinds.BY_TYPE:
                     open_questions.append(await self._handle_child(child, view))

@@ -77,7 +77,8 @@ async def _poll(
 
 async def _progress_of_replicas(client: Client, running: dict[str, str]) -> dict[str, ReplicaProgress]:
     """The progress of each of these replacements for which a worker answers, by workflow id."""
-    handles = [replacements.handle(client, workflow_id, run_id) for workflow_id, run_id in running.items()]
+    # Without their run IDs, which an upgrade changes.
+    handles = [replacements.handle(client, workflow_id, None) for workflow_id in running]
     answers = await asyncio.gather(*map(replacements.progress_and_attempt, handles), return_exceptions=True)
     found = {}
     for workflow_id, answer in zip(running, answers, strict=True):

@@ -19,6 +19,7 @@ from replace_etcd.monitoring.gauges import Gauge, Reading
 from replace_etcd.temporal import replacements
 from replace_etcd.temporal.any_id import NO_PLAN, literal, of_kinds
 from replace_etcd.temporal.search_attributes import PHASE, USER_CLUSTER
+from replace_etcd.temporal.upgrades import without_continued
 
 DAY = timedelta(days=1)
 UNFINISHED_OUTCOMES = (Outcome.LEFT_INCOMPLETE, Outcome.INTERRUPTED)
@@ -156,7 +157,8 @@ class ReplacementMetrics:
 
     async def _list(self, which: str, most: int | None = None) -> list[WorkflowExecution]:
         query = f"TaskQueue = {literal(self._task_queue)} AND {which}"
-        return [run async for run in self._client.list_workflows(query, limit=most)]
+        listed = [run async for run in self._client.list_workflows(query, limit=most)]
+        return await without_continued(self._client, listed)
 
     async def _progress(self, run: WorkflowExecution) -> Progress | None:
         async with self._at_once:

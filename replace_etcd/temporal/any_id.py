@@ -16,7 +16,6 @@ from temporalio.client import (
     WorkflowExecutionDescription,
     WorkflowExecutionStatus,
     WorkflowHandle,
-    WorkflowHistoryEventFilterType,
 )
 from temporalio.service import RPCError, RPCStatusCode
 
@@ -77,18 +76,6 @@ async def with_id(client: Client, name: str, task_queue: str | None) -> Workflow
         async for run in client.list_workflows(f"RunId = {literal(name)}", limit=1):
             found = await describe(client, run.id, run.run_id)
     return found if found and found.workflow_type in kinds.BY_TYPE else None
-
-
-async def last_of_chain(client: Client, run: WorkflowExecutionDescription) -> WorkflowExecutionDescription:
-    """Follow continue-as-new to the last run of the chain. Only a fleet continues as new."""
-    while run.status is WorkflowExecutionStatus.CONTINUED_AS_NEW:
-        handle = client.get_workflow_handle(run.id, run_id=run.run_id)
-        end = await anext(
-            handle.fetch_history_events(event_filter_type=WorkflowHistoryEventFilterType.CLOSE_EVENT)
-        )
-        run_id = end.workflow_execution_continued_as_new_event_attributes.new_execution_run_id
-        run = await client.get_workflow_handle(run.id, run_id=run_id).describe()
-    return run
 
 
 async def of_user_cluster(

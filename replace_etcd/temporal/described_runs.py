@@ -1,22 +1,26 @@
 """The state of runs, as the worker's own Temporal cluster describes it."""
 
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from datetime import UTC, datetime, timedelta
 
 from temporalio import activity
 from temporalio.api.common.v1 import WorkflowExecution
 from temporalio.api.workflow.v1 import WorkflowExecutionInfo
 from temporalio.api.workflowservice.v1 import DescribeWorkflowExecutionRequest
-from temporalio.client import Client, WorkflowFailureError
+from temporalio.client import Client, WorkflowFailureError, WorkflowHistory
 from temporalio.client import WorkflowExecutionStatus as Status
 from temporalio.exceptions import ApplicationError
 from temporalio.service import RPCError, RPCStatusCode
 
 from replace_etcd.models import kinds
+from replace_etcd.models.failure import Failure
 from replace_etcd.models.janitor import ID_PREFIX, RestoreResult
 from replace_etcd.models.record import Record, may_be_same_temporal
 from replace_etcd.models.reset import ResetExamined
 from replace_etcd.models.result import Outcome
-from replace_etcd.temporal import any_id, replacements
+from replace_etcd.temporal import any_id, replacements, upgrades
+from replace_etcd.temporal.other_formats import OtherFormats, not_searched
 from replace_etcd.temporal.resets import read_reset
 from replace_etcd.temporal.runs import Chain, RunOrigin, UnrecordedEnd
 from replace_etcd.temporal.search_attributes import USER_CLUSTER
@@ -72,8 +76,11 @@ class TemporalRuns:
         """The end of a run in our namespace that was terminated, timed out, or had an invalid input."""
         handle = self._client.get_workflow_handle(workflow_id, run_id=run_id)
         try:
-            status = (await handle.describe(rpc_timeout=TIMEOUT)).status
-            if status in (Status.TERMINATED, Status.TIMED_OUT):
+            last = await upgrades.last_of_chain(self._client, await handle.describe(rpc_timeout=TIMEOUT))
+            status, handle = last.status, self._client.get_workflow_handle(workflow_id, run_id=last.run_id)
+            if status in (Status.TERMINATED, Status.TIMED_OUT) and not await upgrades.is_continued(
+                self._client, last
+            ):
                 return UnrecordedEnd(Outcome.INTERRUPTED, "ended from outside; it left no record")
             if status == Status.FAILED:
                 await handle.result(rpc_timeout=TIMEOUT)
@@ -104,14 +111,33 @@ class TemporalRuns:
         """Return the stop and the answers from before a run's reset; `RPCError` if Temporal does not answer."""
         return await read_reset(self._client, workflow_id, run_id)
 
+    async def original_run_id(self, workflow_id: str, run_id: str) -> str:
+        """Return the ID that a run had before any upgrade; the same ID if Temporal no longer has the run."""
+        with _unless_gone():
+            return await upgrades.original_run_id(self._client, workflow_id, run_id)
+        return run_id
+
+    async def histories_of(self, workflow_id: str, run_ids: Sequence[str]) -> list[WorkflowHistory]:
+        """Return the decrypted histories of the runs that Temporal still has; `RPCError` if it does not answer."""
+        histories = []
+        for run_id in run_ids:
+            with _unless_gone():
+                histories.append(await upgrades.decrypted_history(self._client, workflow_id, run_id))
+        return histories
+
+    async def why_not_continued(self, task_queue: str) -> list[Failure]:
+        """Name each open run of another format, with the remedy."""
+        try:
+            runs = await OtherFormats(self._client, task_queue).runs()
+        except RPCError as error:
+            return [not_searched(error)]
+        return [run.why_not_continued(self._client) for run in runs]
+
     async def _info(self, workflow_id: str, run_id: str) -> WorkflowExecutionInfo:
         handle = self._client.get_workflow_handle(workflow_id, run_id=run_id)
-        try:
+        with _unless_gone():
             return (await handle.describe(rpc_timeout=TIMEOUT)).raw_info
-        except RPCError as error:
-            if error.status not in (RPCStatusCode.NOT_FOUND, RPCStatusCode.INVALID_ARGUMENT):
-                raise
-            return WorkflowExecutionInfo()
+        return WorkflowExecutionInfo()
 
     async def is_being_replaced(self, task_queue: str, user_cluster: str) -> bool:
         """Whether a replacement of the user cluster is running on this task queue; false if that is unknown."""
@@ -146,7 +172,8 @@ class TemporalRuns:
             restored = await handle.result(rpc_timeout=TIMEOUT)
         except RPCError as error:
             return error.status is not RPCStatusCode.NOT_FOUND
-        return any(record.run_id == run_id and record.outcome for record in restored.records)
+        handled = [record for record in restored.records if record.outcome]
+        return run_id in [await self.original_run_id(each.workflow_id, each.run_id) for each in handled]
 
     async def _state_of(self, record: Record) -> Chain:
         newest = await self._describe(record, run_id="")
@@ -167,6 +194,16 @@ class TemporalRuns:
         service = self._client.workflow_service
         answer = await service.describe_workflow_execution(request, timeout=TIMEOUT)
         return answer.workflow_execution_info
+
+
+@contextmanager
+def _unless_gone() -> Iterator[None]:
+    """Leave the block if Temporal has no such run, or admits no such ID."""
+    try:
+        yield
+    except RPCError as error:
+        if error.status not in (RPCStatusCode.NOT_FOUND, RPCStatusCode.INVALID_ARGUMENT):
+            raise
 
 
 def _is_calling_run(run: WorkflowExecutionInfo) -> bool:

@@ -132,6 +132,13 @@ def data_converter(encryption: Encryption, *, encrypts: bool, compresses: bool =
     return replace(converter, failure_converter_class=DefaultFailureConverterWithEncodedAttributes)
 
 
+def encryption_of(converter: DataConverter) -> Encryption:
+    """Return the encryption of a client, to decrypt raw events with."""
+    codec = converter.payload_codec
+    codec = codec.inner if isinstance(codec, Compression) else codec
+    return codec if isinstance(codec, Encryption) else Encryption(None)
+
+
 def decrypt(message: Message, encryption: Encryption) -> None:
     """Decrypt the raw events of a history in place, and move each error's text to where a plain history has it."""
     if isinstance(message, Payload):
@@ -158,20 +165,20 @@ class Compression(PayloadCodec, WithSerializationContext):
     """Compresses the payloads of activities and passes them to an inner codec, which also does the decompression."""
 
     def __init__(self, codec: PayloadCodec, *, of_activity: bool = False) -> None:
-        self._codec = codec
+        self.inner = codec
         self._of_activity = of_activity
 
     def with_context(self, context: SerializationContext) -> Self:
         """Return the codec for the payloads of one workflow or activity."""
-        return type(self)(self._codec, of_activity=isinstance(context, ActivitySerializationContext))
+        return type(self)(self.inner, of_activity=isinstance(context, ActivitySerializationContext))
 
     async def encode(self, payloads: Sequence[Payload]) -> list[Payload]:
         """Compress the payloads if they belong to an activity, then encode them with the inner codec."""
-        return await self._codec.encode([*map(compress, payloads)] if self._of_activity else payloads)
+        return await self.inner.encode([*map(compress, payloads)] if self._of_activity else payloads)
 
     async def decode(self, payloads: Sequence[Payload]) -> list[Payload]:
         """Decode the payloads with the inner codec, which also decompresses them."""
-        return await self._codec.decode(payloads)
+        return await self.inner.decode(payloads)
 
 
 def compress(payload: Payload) -> Payload:

@@ -61,7 +61,7 @@ from replace_etcd.models.situation import Situation
 from replace_etcd.models.step_words import doing
 from replace_etcd.models.transfer import TransferProgress
 from replace_etcd.runtime.waiting import waiting_for
-from replace_etcd.temporal import any_id
+from replace_etcd.temporal import any_id, upgrades
 from replace_etcd.temporal.admin_clusters import prefix_of, usual_id
 from replace_etcd.temporal.search_attributes import FAILED_REPLICA, OUTCOME, PHASE, REQUESTED_BY
 from replace_etcd.temporal.task_queues import waits_of
@@ -150,7 +150,7 @@ async def find(
     if is_user_cluster(name) and (found := await of_user_cluster(client, name, admin_cluster, task_queue)):
         return found
     found = await (any_id.describe(client, name) if "." in name else any_id.with_id(client, name, task_queue))
-    return found and await any_id.last_of_chain(client, found)
+    return found and await upgrades.last_of_chain(client, found)
 
 
 def is_user_cluster(name: str) -> bool:
@@ -282,21 +282,17 @@ _STARTERS: dict[RunKind, Callable[..., Awaitable[Handle]]] = {
 def handle_to_follow(client: Client, kind: RunKind, workflow_id: str, run_id: str | None) -> Handle:
     """The handle that follows a run to its result; it has no run id if the run may continue as a new run."""
     run_id = None if kind.continues_as_new else run_id
-    return client.get_workflow_handle(
-        workflow_id, run_id=run_id, result_type=stored.type_of(kind.result_model)
-    )
+    return upgrades.FollowingHandle(client, workflow_id, run_id, stored.type_of(kind.result_model))
 
 
 def handle(client: Client, workflow_id: str, run_id: str | None) -> Handle:
     """The handle of one run; without a run id, of the newest run."""
-    return client.get_workflow_handle(
-        workflow_id, run_id=run_id, result_type=stored.type_of(ReplacementResult)
-    )
+    return upgrades.FollowingHandle(client, workflow_id, run_id, stored.type_of(ReplacementResult))
 
 
 async def has_worker(client: Client, task_queue: str) -> bool:
     """Whether a worker polls this task queue."""
-    return await _is_polled(client, task_queue, TaskQueueType.TASK_QUEUE_TYPE_WORKFLOW)
+    return bool(await pollers(client, task_queue, TaskQueueType.TASK_QUEUE_TYPE_WORKFLOW))
 
 
 async def wait_for_worker(client: Client, task_queue: str) -> bool:
@@ -311,15 +307,16 @@ async def wait_for_worker(client: Client, task_queue: str) -> bool:
 
 async def waits_have_worker(client: Client, task_queue: str) -> bool:
     """Whether a worker also polls the task queue for steps that wait."""
-    return await _is_polled(client, waits_of(task_queue), TaskQueueType.TASK_QUEUE_TYPE_ACTIVITY)
+    return bool(await pollers(client, waits_of(task_queue), TaskQueueType.TASK_QUEUE_TYPE_ACTIVITY))
 
 
-async def _is_polled(client: Client, task_queue: str, kind: TaskQueueType.ValueType) -> bool:
+async def pollers(client: Client, task_queue: str, kind: TaskQueueType.ValueType) -> list[str]:
+    """Return the identities of the workers that poll a task queue."""
     queue = TaskQueue(name=task_queue)
     request = DescribeTaskQueueRequest(namespace=client.namespace, task_queue=queue, task_queue_type=kind)
     answer = await client.workflow_service.describe_task_queue(request)
     since = datetime.now(UTC) - LONGEST_POLL
-    return any(poller.last_access_time.ToDatetime(UTC) > since for poller in answer.pollers)
+    return [poller.identity for poller in answer.pollers if poller.last_access_time.ToDatetime(UTC) > since]
 
 
 def no_worker(task_queue: str) -> Failure:

@@ -11,9 +11,11 @@ from temporalio.api.history.v1 import HistoryEvent
 from temporalio.api.update.v1 import Request
 from temporalio.client import Client
 
+from replace_etcd.models import changed
 from replace_etcd.models.request import SignedReason
 from replace_etcd.models.reset import ResetExamined
 from replace_etcd.temporal.any_id import literal
+from replace_etcd.temporal.upgrades import upgraded_from
 
 CANCELLATION = SignedReason(by="a cancel of the workflow")
 
@@ -37,11 +39,12 @@ async def read_reset(client: Client, workflow_id: str, run_id: str) -> ResetExam
     first_times = {_update_in(event).meta.update_id: _time_of(event) for event in reversed(earlier)}
     updates = [update for update in map(_update_in, own) if update.input.name]
     sent_at = {each.input.name: at for each in updates if (at := first_times.get(each.meta.update_id))}
+    found = ResetExamined(sent_at=sent_at, note=note, upgraded_from=upgraded_from(own, run_id))
     for event in earlier:
         if stop := await _stop_in(client, event):
             note = f"{note}; the stop by {stop.by} still applies"
-            return ResetExamined(stop=stop, stopped_at=_time_of(event), sent_at=sent_at, note=note)
-    return ResetExamined(sent_at=sent_at, note=note)
+            return changed(found, stop=stop, stopped_at=_time_of(event), note=note)
+    return found
 
 
 async def _events_of(client: Client, workflow_id: str, run_id: str) -> Sequence[HistoryEvent]:

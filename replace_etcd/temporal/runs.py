@@ -4,13 +4,18 @@ A replacement's record does not show whether its run is slow or was terminated. 
 would do harm, so every doubtful answer is `UNKNOWN`, on which nothing acts.
 """
 
+from collections.abc import Sequence
 from dataclasses import dataclass
 from enum import StrEnum
-from typing import Protocol
+from typing import TYPE_CHECKING, Protocol
 
+from replace_etcd.models.failure import Failure
 from replace_etcd.models.record import Record
 from replace_etcd.models.reset import ResetExamined
 from replace_etcd.models.result import Outcome
+
+if TYPE_CHECKING:
+    from temporalio.client import WorkflowHistory
 
 
 class Chain(StrEnum):
@@ -61,6 +66,15 @@ class ReplacementRuns(Protocol):
 
     async def reset_of(self, workflow_id: str, run_id: str) -> ResetExamined:
         """Return the stop and the answers from before a run's reset; raises if Temporal does not answer."""
+
+    async def original_run_id(self, workflow_id: str, run_id: str) -> str:
+        """Return the ID that a run had before any upgrade; raises if Temporal does not answer."""
+
+    async def histories_of(self, workflow_id: str, run_ids: Sequence[str]) -> list["WorkflowHistory"]:
+        """Return the decrypted histories of the runs that Temporal still has; raises if Temporal does not answer."""
+
+    async def why_not_continued(self, task_queue: str) -> list[Failure]:
+        """Name each open run of another format, with the remedy. A failure also says if Temporal does not answer."""
 
     async def is_being_replaced(self, task_queue: str, user_cluster: str) -> bool:
         """Whether a replacement of the user cluster is running on this task queue; false if that is unknown."""

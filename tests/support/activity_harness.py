@@ -28,6 +28,7 @@ from replace_etcd.kubernetes.cluster import NODE, SERVICE, STATEFUL_SET, AdminCl
 from replace_etcd.kubernetes.objects import Object, StatefulSet
 from replace_etcd.kubernetes.shapes.pod_template import find_flag
 from replace_etcd.models.errors import Forbidden
+from replace_etcd.models.failure import Failure
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Plan
 from replace_etcd.models.record import Record
@@ -89,6 +90,12 @@ class ScriptedRuns:
 
     async def requested_by(self, workflow_id: str, run_id: str) -> str:
         return "temporal-cli:ann@host"
+
+    async def original_run_id(self, workflow_id: str, run_id: str) -> str:
+        return run_id
+
+    async def why_not_continued(self, task_queue: str) -> list[Failure]:
+        return []
 
     async def is_newest(self, workflow_id: str, run_id: str) -> bool | None:
         return self.newest.get(run_id, True)

@@ -28,6 +28,8 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.phase import Phase
     from replace_etcd.models.plan import Plan
     from replace_etcd.models.recovery_names import procedure_in
+    from replace_etcd.models.request import Approval
+    from replace_etcd.models.reset import BeforeUpgrade, ResetExamined
     from replace_etcd.models.result import EtcdNow, Outcome, ReplacementResult, Step
     from replace_etcd.models.situation import Situation
     from replace_etcd.models.steps import PreflightResult, StepResult, Undelivered
@@ -85,6 +87,8 @@ class AuditTrail:
         self._last_notice: Notice | None = None
         self._earlier_events = 0
         self._has_noted_a_reset = False
+        self._original_run_id = ""
+        """After an upgrade, the ID by which people know the run."""
         self.parent: Parent | None = None
         """The parent workflow, if there is one; the parent sends the notification of the outcome."""
         self.first_diagnosis: EtcdDiagnosis | None = None
@@ -133,7 +137,7 @@ class AuditTrail:
 
     def step(self, step: Step, phase: Phase, result: StepResult | None) -> None:
         """Note a step that has succeeded or failed, with the step's result as evidence."""
-        left_out = {*StepResult.model_fields, *StepResult.model_computed_fields, "plan"}
+        left_out = {*StepResult.model_fields, *StepResult.model_computed_fields, "plan", "before_upgrade"}
         evidence = result.model_dump(mode="json", exclude=left_out) if result else {}
         data = step.model_dump(mode="json") | {"phase": phase.value, "evidence": evidence}
         if result and result.acted_as:
@@ -143,8 +147,11 @@ class AuditTrail:
             self.note(EventKind.PLANNED, plan=result.plan.model_dump(mode="json"))
             self.first_diagnosis = self.first_diagnosis or result.plan.diagnosis
 
-    def note_reset(self, step: Step, phase: Phase, result: StepResult) -> None:
-        """Note the examination of a reset, and deliver it."""
+    def note_reset(self, step: Step, phase: Phase, result: ResetExamined) -> None:
+        """Note the examination of a reset, and deliver it. An upgraded fleet continues the numbers of its events."""
+        if fleet := result.before_upgrade and result.before_upgrade.fleet:
+            self._earlier_events = max(self._earlier_events, fleet.last_key)
+        self._original_run_id = next(iter(result.upgraded_from), "")
         self.step(step, phase, result)
         self._has_noted_a_reset = True
         self.deliver()
@@ -162,7 +169,16 @@ class AuditTrail:
 
     async def why_not_verified(self, kind: EventKind, answer: Input, sent_as: str) -> str:
         """Ask the audit database whether the HTTP API has verified the sender of an answer; empty if it has."""
-        event = self._event(kind, None, data_of(answer) | {SENT_AS: sent_as})
+        return await self._why_not_verified(self._event(kind, None, data_of(answer) | {SENT_AS: sent_as}))
+
+    async def approval_in(self, before: BeforeUpgrade) -> Approval | None:
+        """Return the approval from before an upgrade, unless this worker needs a verification that is missing."""
+        event = before.approved
+        if event is None or (before.needs_verified_approval and await self._why_not_verified(event)):
+            return None
+        return Approval(approver=event.data["by"], comment=event.data.get("comment", ""))
+
+    async def _why_not_verified(self, event: AuditEvent) -> str:
         try:
             checked = await start(AuditActivities.check_approval, event, "check the sender's name")
         except ActivityError as error:
@@ -274,7 +290,7 @@ class AuditTrail:
             event=event,
             at=workflow.now(),
             workflow_id=info.workflow_id,
-            run_id=info.run_id,
+            run_id=self._original_run_id or info.run_id,
             requested_by=self._requested_by,
             requested_because=self._requested_because,
             action=self._action,

@@ -12,6 +12,7 @@ from temporalio import workflow
 from temporalio.exceptions import ActivityError, WorkflowAlreadyStartedError
 
 from workflows.engine.activities import Timeouts, start
+from workflows.engine.format import state_format
 
 with workflow.unsafe.imports_passed_through():
     from activities.audit_log import AuditActivities
@@ -90,4 +91,5 @@ class DeliverAudit:
     @workflow.run
     async def run(self, undelivered: Undelivered) -> None:
         """Retry the delivery until it succeeds, for at most 30 days."""
+        state_format()
         await deliver(undelivered, IN_SEPARATE_WORKFLOW)

@@ -91,9 +91,14 @@ class Asker:
         """Say why the question for approval has ended without an approval; empty if it was approved or stopped."""
         if not is_answered:
             return f"nobody approved within {limit}"
-        if self.declined:
-            return f"declined by {self.declined.approver}: {self.declined.comment or '-'}"
-        return ""
+        return self.declined_by
+
+    @property
+    def declined_by(self) -> str:
+        """Who has declined the plan, and why; empty if nobody has."""
+        return (
+            f"declined by {self.declined.approver}: {self.declined.comment or '-'}" if self.declined else ""
+        )
 
     async def _ask(
         self, waiting_for: str, choices: list[str], limit: timedelta, why: Why, until: Callable[[], bool]
@@ -126,6 +131,8 @@ class Questions(Asker):
         self.aborted: SignedReason | None = None
         self._node_down: NodeDown | None = None
         self._last_node_down: NodeDown | None = None
+        self.is_hold_stopped = False
+        """Whether somebody has stopped the run during the hold that an upgrade repeats."""
 
     @property
     def stopped_by(self) -> str:
@@ -192,7 +199,8 @@ class Questions(Asker):
 
     async def hold(self, limit: timedelta, why: Why) -> tuple[Resolution | None, bool]:
         """Wait for `resolve`, or a stop; returns the answer, and whether the wait ended before its limit."""
-        until = self._or_stopped(lambda: self._resolved is not None)
+        is_stopped, self.is_hold_stopped = self.is_hold_stopped, False
+        until = self._or_stopped(lambda: self._resolved is not None or is_stopped)
         in_time = await self._ask(HELD, RESOLVE, limit, why, until)
         resolution = self._resolved
         self._resolved = None

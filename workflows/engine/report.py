@@ -147,8 +147,9 @@ class RunReport(Generic[RequestT]):
         if plan is None:
             return situation
         # The plan's view of etcd is current only until the run changes something.
-        last = self._journal.done[-1]
-        has_just_planned = last.name == "preflight" and not last.error
+        has_just_planned = any(
+            last.name == "preflight" and not last.error for last in self._journal.done[-1:]
+        )
         is_current = has_just_planned or self._steps.furthest in BEFORE_ANY_CHANGE
         situation = situations.with_plan(situation, plan, is_current=is_current)
         is_proposal = self.outcome is Outcome.PLANNED or (question and question.waiting_for == APPROVAL)
@@ -161,14 +162,28 @@ class RunReport(Generic[RequestT]):
         """End the workflow as cancelled. Temporal requires a cancellation for that, so `abort` requests one here."""
         point = self.kind.point_of_no_return
         self.finish(Outcome.CANCELLED, f"stopped before the {point}{self._questions.stopped_by}", what)
-        while workflow.cancellation_reason() is None:
-            await _wait_for_own_cancellation()
-        raise asyncio.CancelledError
+        await _cancel()
+
+    async def end_with(self, result: ReplacementResult) -> ReplacementResult:
+        """End with the result that the run had reached before an upgrade."""
+        self.outcome, self._reason, self._ending = (
+            result.outcome,
+            result.reason,
+            result.situation or Situation(),
+        )
+        self._steps.end()
+        workflow.upsert_search_attributes([OUTCOME.value_set(result.outcome.value)])
+        self.show()
+        self._audit.note_result(result)
+        if result.outcome is Outcome.CANCELLED:
+            await _cancel()
+        if result.outcome in (Outcome.PLANNED, self.kind.success):
+            return result
+        raise _error_with(result)
 
     def fail(self, outcome: Outcome, reason: Failure | str, *stays: Statement) -> NoReturn:
         """End the workflow as failed, with the result in the error."""
-        result = self.finish(outcome, reason, *stays)
-        raise ApplicationError(str(result.message), result, type=ERROR_TYPES[outcome], non_retryable=True)
+        raise _error_with(self.finish(outcome, reason, *stays))
 
     def finish(self, outcome: Outcome, reason: Failure | str = "", *stays: Statement) -> ReplacementResult:
         """Set the outcome. Only this method does, so that the result, the search attributes and the page agree.
@@ -241,6 +256,17 @@ class RunReport(Generic[RequestT]):
         ):
             return situation
         return situations.with_diagnose(situation, self.request.user_cluster)
+
+
+def _error_with(result: ReplacementResult) -> ApplicationError:
+    kind = ERROR_TYPES.get(result.outcome, ERROR_TYPES[Outcome.LEFT_INCOMPLETE])
+    return ApplicationError(str(result.message), result, type=kind, non_retryable=True)
+
+
+async def _cancel() -> NoReturn:
+    while workflow.cancellation_reason() is None:
+        await _wait_for_own_cancellation()
+    raise asyncio.CancelledError
 
 
 async def _wait_for_own_cancellation() -> None:

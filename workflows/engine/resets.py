@@ -19,9 +19,11 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.request import SignedReason
     from replace_etcd.models.reset import ResetExamined, ResetQuestion
     from replace_etcd.models.result import Step
+    from replace_etcd.models.workflow_format import UPGRADE
 
 SUMMARY = "the workflow was reset"
 WORDS = "examining the reset of the workflow"
+WORDS_AFTER_UPGRADE = "continuing after an upgrade"
 FIRST_TASK_IS_RESET = "the-first-task-is-reset"
 APPROVAL_FOLLOWS_A_RESET = "the-approval-follows-a-reset"
 
@@ -48,7 +50,7 @@ class Resets:
 
     def note_approval(self) -> None:
         """Detect a reset by the run ID, because the SDK delivers a repeated approval before the new seed."""
-        if not self.latest and _was_reset_before(APPROVAL_FOLLOWS_A_RESET):
+        if _was_reset_before(APPROVAL_FOLLOWS_A_RESET):
             self._known_seed = None
 
     def has_happened(self) -> bool:
@@ -64,8 +66,8 @@ class Resets:
             times = examined.model_dump(include={"started_at", "finished_at", "attempts"})
             step = Step(
                 name=RunActivities.examine_reset.__name__,
-                summary=SUMMARY,
-                what_was_done=WORDS,
+                summary=UPGRADE if examined.upgraded_from else SUMMARY,
+                what_was_done=WORDS_AFTER_UPGRADE if examined.upgraded_from else WORDS,
                 note=examined.note,
                 **times,
             )

@@ -18,7 +18,7 @@ from temporalio.exceptions import ApplicationError
 from workflows.engine.activities import Activity, InputT, ResultT
 from workflows.engine.answers import TakesAnswers
 from workflows.engine.audit import AuditTrail
-from workflows.engine.errors import GIVES_UP, WasReset
+from workflows.engine.errors import GIVES_UP, StepFailed, WasReset
 from workflows.engine.questions import Questions
 from workflows.engine.report import RequestT, RunReport
 from workflows.engine.resets import Resets
@@ -27,10 +27,10 @@ from workflows.engine.steps import Changed, Noted, Planner, StepRunner
 with workflow.unsafe.imports_passed_through():
     from replace_etcd.models import Input
     from replace_etcd.models.audit import EventKind
-    from replace_etcd.models.phase import Phase
+    from replace_etcd.models.phase import IRREVERSIBLE, Phase
     from replace_etcd.models.plan import Plan
     from replace_etcd.models.request import SignedReason
-    from replace_etcd.models.reset import ResetExamined
+    from replace_etcd.models.reset import BeforeUpgrade, ResetExamined
     from replace_etcd.models.result import Outcome, Progress, ReplacementResult
     from replace_etcd.models.situation import Situation
     from replace_etcd.models.steps import PreflightResult, StepResult
@@ -112,6 +112,21 @@ class BaseRun(Planner, Generic[RequestT, StepsT, ReportT_co]):
                 self.questions.recall_abort(reset.stop)
             self.publish()
         return reset
+
+    async def recall(self, before: BeforeUpgrade) -> None:
+        """After an upgrade, take over the answers to the question for approval. The audit has them already."""
+        self.questions.approved = await self.audit.approval_in(before)
+        self.questions.declined = before.declined
+
+    def hold_to_repeat(self, unfinished: ResetExamined) -> StepFailed | None:
+        """Return the cause of the hold that an upgrade has interrupted. An upgrade is nobody's `retry`."""
+        before = unfinished.before_upgrade
+        if not (before and before.hold and before.held_since and unfinished.furthest in IRREVERSIBLE):
+            return None
+        self.report.plan = before.plan_to_report
+        stopped_at = unfinished.stopped_at or workflow.now()
+        self.questions.is_hold_stopped = self.steps.stop_requested and stopped_at > before.held_since
+        return StepFailed(before.hold.step, "", before.hold)
 
     def forget_progress(self) -> None:
         """Forget all that the procedure has found and done. The approval and a request to stop stay."""
@@ -208,12 +223,17 @@ class RunWorkflow(TakesAnswers):
             self._was_irreversible_at_a_reset |= not run.steps.can_roll_back
             run.forget_progress()
             run.audit.deliver_again()
-            unfinished = await self._find_unfinished_work()
+            reset = await run.examine_reset()
+            assert reset is not None  # noqa: S101 - `WasReset` was raised
+            if before := reset.before_upgrade:
+                if before.result:
+                    return await run.report.end_with(before.result)
+                self._had_record_at_a_reset = before.had_record
+                await run.recall(before)
+            unfinished = await self._find_unfinished_work(reset)
 
-    async def _find_unfinished_work(self) -> ResetExamined | None:
+    async def _find_unfinished_work(self, reset: ResetExamined) -> ResetExamined | None:
         """Return what the record shows; None if the run has never had a record. End a run whose record is gone."""
-        reset = await self._base.examine_reset()
-        assert reset is not None  # noqa: S101 - `WasReset` was raised
         if reset.furthest:  # the record exists
             self._had_record_at_a_reset = True
             return reset

@@ -14,11 +14,12 @@ from workflows.engine.questions import APPROVAL, HELD, NODE_DOWN, RESOLVE, Asker
 from workflows.fleet.replicas import FailedReplicas
 
 with workflow.unsafe.imports_passed_through():
-    from replace_etcd.models.audit import EventKind
+    from replace_etcd.models.audit import SENT_AS, EventKind
     from replace_etcd.models.failed_replicas import FailedReplica, Stage, in_words
     from replace_etcd.models.failure import Failure
     from replace_etcd.models.in_words import counted
     from replace_etcd.models.request import Approval, Choice, NodeDown
+    from replace_etcd.models.reset import BeforeUpgrade
     from replace_etcd.runs.answers import question_of
     from replace_etcd.runs.untimely_answers import Standing, why_untimely
 
@@ -49,6 +50,14 @@ class FleetApproval(Asker):
         self._replicas.state.approved = approval
         self._replicas.state.approval_sent_as = current_update_id()
         self._audit.note_answer(EventKind.APPROVED, approval)
+
+    async def recall(self, before: BeforeUpgrade, planned_again: list[FailedReplica]) -> None:
+        """Take over the approval from before an upgrade. It covers only the plans that the approver has seen."""
+        approval = await self._audit.approval_in(before)
+        if approval and before.approved and before.fleet:
+            self._replicas.state.approved = approval
+            self._replicas.state.approval_sent_as = before.approved.data.get(SENT_AS, "")
+            self._replicas.limit_to(before.fleet.approved_effects, planned_again)
 
     def confirm_node_down(self, reason: NodeDown) -> None:
         """Accept the confirmation that the machine is off, for every replica on that node."""

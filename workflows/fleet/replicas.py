@@ -6,7 +6,7 @@ renewed its Lease, or None if the node is Ready.
 """
 
 import asyncio
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from functools import cached_property
 from itertools import accumulate
 
@@ -52,6 +52,7 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.step_words import doing
     from replace_etcd.models.steps import RunReference
     from replace_etcd.models.survey import Replacement, SurveyedEtcd, SurveyRequest
+    from replace_etcd.runs.approval import not_approved
     from replace_etcd.runs.replacement_effects import digest_of_effects
     from replace_etcd.runs.situations import after
     from replace_etcd.temporal.admin_clusters import prefix_of
@@ -143,6 +144,25 @@ class FailedReplicas:
             if failure := etcd.failure:  # `_explain` keeps only a failure that has a cause
                 self._explain(row, after(changed(failure, cause=failure.cause or "refused")))
         return row
+
+    def adopt(self, children: Sequence[FailedReplica]) -> None:
+        """Take over the replacements that the run has started before an upgrade, and count their failures."""
+        started = {(row.user_cluster, row.stateful_set) for row in children}
+        others = [row for row in self.state.replicas if (row.user_cluster, row.stateful_set) not in started]
+        self.state.replicas = [*children, *others]
+        for row in children:
+            self._count(row)
+
+    def limit_to(self, approved_effects: Mapping[str, str], rows: Sequence[FailedReplica]) -> None:
+        """Bind these rows to the plans that were approved before an upgrade, and refuse a row that had none."""
+        for row in (row for row in rows if row.stage is Stage.PLANNED):
+            row.approved_digest = ""
+            row.digest_without_node = approved_effects.get(f"{row.user_cluster}/{row.stateful_set}", "")
+            if not row.digest_without_node:
+                why = not_approved([f"{row.replica} was not among the approved replicas"], row.user_cluster)
+                row.end(Outcome.REFUSED, why, workflow.now())
+                self._explain(row, after(why))
+                self._ended(row)
 
     def _workflow_id_of(self, row: FailedReplica) -> str:
         return f"{prefix_of(kinds.REPLACEMENT.id_prefix, self.state.admin_cluster)}{row.user_cluster}"

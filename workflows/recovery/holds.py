@@ -27,6 +27,7 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.recovery import Action
     from replace_etcd.models.remedy import RESOLVE_RETRY, Remedy
     from replace_etcd.models.request import Choice, Resolution
+    from replace_etcd.models.reset import ResetExamined
     from replace_etcd.models.result import Outcome
     from replace_etcd.models.situation import Situation
     from replace_etcd.runs.situations import as_reason, held
@@ -69,6 +70,15 @@ async def with_holds(run: Run, steps: Callable[[Run], Awaitable[Success]]) -> Su
                 raise
             await _Holds(run).hold(error, run.request.limits)
         is_continued = True
+
+
+async def hold_again(run: Run, unfinished: ResetExamined) -> None:
+    """Repeat the hold that an upgrade has interrupted after the switch had begun. Return after `retry`."""
+    if unfinished.recovery and unfinished.furthest and (hold := run.hold_to_repeat(unfinished)):
+        run.target = unfinished.recovery
+        run.steps.inherit(run.request.limits, unfinished.previous_run_ids, unfinished.furthest)
+        await _Holds(run).hold(hold, run.request.limits)
+        run.steps.enter(Phase.PREFLIGHT)
 
 
 async def hold_until_paused(run: Run, error: StepFailed) -> None:

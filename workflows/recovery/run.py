@@ -23,6 +23,7 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.recovery import RecoveryRequest, RecoveryTarget
     from replace_etcd.models.recovery_steps import MembersObserved, QuorumReached, TargetUpdated
     from replace_etcd.models.remedy import Remedy
+    from replace_etcd.models.reset import BeforeUpgrade
     from replace_etcd.models.result import EtcdNow, Outcome, ReplacementResult
     from replace_etcd.models.situation import Situation
     from replace_etcd.models.steps import StepResult
@@ -100,6 +101,13 @@ class Run(BaseRun[RecoveryRequest, Steps, Report]):
         """Also forget what the steps have found."""
         super().forget_progress()
         self._forget_findings()
+
+    async def recall(self, before: BeforeUpgrade) -> None:
+        """Also take over the approved target."""
+        await super().recall(before)
+        self.shown = before.shown.recovery if before.shown else None
+        if self.shown is None:
+            self.questions.forget_approval()
 
     def _forget_findings(self) -> None:
         self.uncured: Failure | None = None

@@ -18,10 +18,11 @@ from workflows.replacement.rollback import Rollback
 from workflows.replacement.steps import Steps
 
 with workflow.unsafe.imports_passed_through():
+    from replace_etcd.models import changed
     from replace_etcd.models.phase import IRREVERSIBLE, Phase
     from replace_etcd.models.plan import Backup, DrainedPod, Plan, Resume
     from replace_etcd.models.request import DrainMode, Procedure, ReplacementRequest
-    from replace_etcd.models.reset import ResetExamined
+    from replace_etcd.models.reset import BeforeUpgrade, ResetExamined
     from replace_etcd.models.result import Snapshot
     from replace_etcd.models.steps import (
         MemberAdded,
@@ -31,6 +32,7 @@ with workflow.unsafe.imports_passed_through():
         UtilityPodReady,
     )
     from replace_etcd.models.target import ReplacementTarget
+    from replace_etcd.temporal.search_attributes import FAILED_REPLICA
 
 
 @dataclass(frozen=True)
@@ -150,6 +152,25 @@ class Run(BaseRun[ReplacementRequest, Steps, Report]):
         super().forget_progress()
         self.report.new_member_id = None
         self.utility_pod = UtilityPodReady(uid="")
+
+    async def recall(self, before: BeforeUpgrade) -> None:
+        """Also take over the approved plan. A run that has asked once needs its approval under any worker's policy."""
+        await super().recall(before)
+        if before.shown is None:
+            self.questions.forget_approval()
+        self.shown_plan = before.shown if self.questions.approved else None
+        needs_approval = before.was_asked or (before.plan and before.plan.needs_approval)
+        if needs_approval and not self.audit.parent:
+            self.report.request = changed(self.request, require_approval=True)
+        is_permitted = self.questions.approved or not (self.request.require_approval or self.audit.parent)
+        reset = self.resets.latest
+        # Only a run that has begun has a record, and the record has the target that the run has followed.
+        if is_permitted and reset and reset.replacement:
+            self.has_begun = True
+            self.target = reset.replacement
+            self.report.plan = before.plan_to_report
+            self.audit.bind(self.target.replica)
+            workflow.upsert_search_attributes([FAILED_REPLICA.value_set(self.target.replica)])
 
     def take_up(self, unfinished: ResetExamined) -> None:
         """After a reset, take responsibility for everything that the record's replacement may have changed."""

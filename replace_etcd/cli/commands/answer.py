@@ -235,7 +235,8 @@ async def _answer_and_attend(
     session: Session, described: WorkflowExecutionDescription, update: str, argument: Input
 ) -> int:
     """Answer a suspended local run, and attend it to its end, since no other worker would act on the answer."""
-    attend.require_known_phase(described)
+    if update != "abort":
+        await attend.require_own_format(session.client, described)
     narrator = Narrator(new_console())
     root = await attend.root_of(session.client, described)
     attendant = attend.Attendant(session, root, narrator, by=login_name() or session.owner)
@@ -244,7 +245,8 @@ async def _answer_and_attend(
         if isinstance(argument, SignedReason) and update == "abort" and root.id == described.id:
             await attendant.stop(argument)
         else:
-            await _send(session.client, described, update, argument)
+            newest = await attend.open_run(session.client, described.id)  # an upgrade changes the run ID
+            await _send(session.client, newest or described, update, argument)
         narrator.say(f"{described.id} has accepted the answer; continuing {root.id}")
 
     ending = await attendant.attend(send)

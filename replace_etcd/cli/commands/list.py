@@ -21,6 +21,7 @@ from replace_etcd.runtime.gather import gather
 from replace_etcd.temporal import replacements
 from replace_etcd.temporal import search_attributes as attributes
 from replace_etcd.temporal.any_id import NO_PLAN, literal
+from replace_etcd.temporal.upgrades import without_continued
 
 INTERRUPTED = "interrupted"
 MAX_CONCURRENT_REQUESTS = 8
@@ -57,7 +58,9 @@ async def list_replacements(
         filters = replace(filters, task_queue=settings.task_queue)
     query = query_of(filters)
     async with connection.connect_without_worker() as (client, _):
-        runs = [run async for run in client.list_workflows(query, limit=limit)]
+        runs = await without_continued(
+            client, [run async for run in client.list_workflows(query, limit=limit)]
+        )
         people = await _requesters(client, runs) if as_json else ()
     if as_json:
         json_output.print_json([*map(json_output.listed_run, runs, people)])

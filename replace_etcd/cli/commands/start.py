@@ -344,7 +344,6 @@ async def _continue_or_start(session: Session, request: Request, narrator: Narra
             ],
             Exit.REFUSED,
         )
-    attend.require_known_phase(found)
     if differing := await _differences(client, found, request):
         raise CliError(
             [

@@ -13,6 +13,7 @@ import trustme
 from replace_etcd.etcd.etcdctl import MemberStatus
 from replace_etcd.kubernetes.cluster import AdminCluster, CommandResult, Kind, Object
 from replace_etcd.models.errors import OutcomeUnknown
+from replace_etcd.models.failure import Failure
 from replace_etcd.models.record import Record
 from replace_etcd.settings import Settings
 from replace_etcd.steps.toolbox import TemporalIdentity, Toolbox
@@ -197,6 +198,9 @@ class _NoRuns:
 
     async def is_restored(self, user_cluster: str, run_id: str) -> bool:
         return False
+
+    async def why_not_continued(self, task_queue: str) -> list[Failure]:
+        return []
 
     async def is_newest(self, workflow_id: str, run_id: str) -> bool | None:
         return None

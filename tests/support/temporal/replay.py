@@ -4,11 +4,10 @@ from temporalio.client import WorkflowHistory
 from temporalio.contrib.pydantic import pydantic_data_converter
 from temporalio.worker import Replayer
 
-from workflows.recover_etcd import RecoverEtcd
-from workflows.replace_etcd_replica import ReplaceEtcdReplica
+from worker import WORKFLOWS
 
 
 async def replay(history: str) -> None:
     """Fail if the workflow issues other commands than those in the history (JSON)."""
-    replayer = Replayer(workflows=[ReplaceEtcdReplica, RecoverEtcd], data_converter=pydantic_data_converter)
+    replayer = Replayer(workflows=WORKFLOWS, data_converter=pydantic_data_converter)
     await replayer.replay_workflow(WorkflowHistory.from_json("replayed", history))

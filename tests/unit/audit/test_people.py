@@ -18,6 +18,7 @@ from replace_etcd.models.audit import EventKind
 from replace_etcd.models.result import Outcome
 from replace_etcd.models.steps import AuditInput
 from replace_etcd.settings import Settings
+from tests.support.activity_harness import ScriptedRuns
 from tests.support.audit.audit_store import Run
 
 
@@ -53,7 +54,7 @@ async def test_client_identity_is_recorded_if_the_request_names_nobody() -> None
 
     tools = SimpleNamespace(
         audit=SimpleNamespace(append=append),
-        runs=SimpleNamespace(requested_by=requested_by),
+        runs=SimpleNamespace(requested_by=requested_by, original_run_id=ScriptedRuns().original_run_id),
         settings=Settings(),
     )
     unsigned, signed = Run("one"), Run("two")

@@ -1,0 +1,261 @@
+"""Reads, without a replay, what the runs before an upgrade have asked, been answered and done. No I/O.
+
+A history also has the answers that its run has rejected. So the answers are taken from the audit events that the run
+has handed to its activities, and from Temporal's own events only after the last such delivery. The histories are
+decrypted, and the oldest comes first.
+"""
+
+import json
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from typing import Any
+
+from pydantic import ValidationError
+from temporalio.api.common.v1 import Payloads
+from temporalio.api.history.v1 import HistoryEvent
+from temporalio.client import WorkflowHistory
+
+from replace_etcd import stored
+from replace_etcd.audit import history_import
+from replace_etcd.models import changed, kinds
+from replace_etcd.models.audit import IN_PARENT, KIND_OF_UPDATE, AuditEvent, EventKind
+from replace_etcd.models.failed_replicas import FailedReplica, Stage
+from replace_etcd.models.failure import Failure
+from replace_etcd.models.notice import WaitReason
+from replace_etcd.models.phase import Phase
+from replace_etcd.models.plan import Plan
+from replace_etcd.models.record import Record
+from replace_etcd.models.request import Approval, Choice
+from replace_etcd.models.reset import BeforeUpgrade, FleetBeforeUpgrade
+from replace_etcd.models.result import Outcome, ReplacementResult
+from replace_etcd.models.situation import Situation
+from replace_etcd.models.steps import LONG_AGO
+from replace_etcd.runs.replacement_effects import digest_of_effects
+
+DELIVERY = "append_audit_events"
+DELETIONS_OF_THE_RECORD = ("delete_replacement_record", "delete_recovery_record")
+RESOLVE = {f"resolve {choice.value}" for choice in Choice}
+NEVER = datetime.max.replace(tzinfo=UTC)
+WAS_HELD = "the run was on hold before the upgrade"
+
+
+@dataclass(frozen=True)
+class _Activity:
+    """An activity of a history; `result` is empty unless it has succeeded."""
+
+    name: str
+    input: dict[str, Any]
+    result: dict[str, Any]
+
+
+def audit_events_in(histories: Sequence[WorkflowHistory]) -> list[AuditEvent]:
+    """Return all events of these runs for the audit: those that a run has delivered or tried to, and the later ones."""
+    events = []
+    for history in histories:
+        batches = (each.input["events"] for each in _activities_in(history) if each.name == DELIVERY)
+        delivered = {event["key"]: AuditEvent.model_validate(event) for batch in batches for event in batch}
+        events += [*delivered.values(), *_undelivered(history, [*delivered.values()])]
+    return events
+
+
+def _undelivered(history: WorkflowHistory, delivered: Sequence[AuditEvent]) -> list[AuditEvent]:
+    if _kind_of(history).has_children:  # each child has its own audit
+        return []
+    last = max((event.at for event in delivered), default=LONG_AGO)
+    # An audit event has the time at which its workflow task began. Steps end before that, updates after.
+    tasks = (each for each in history.events if each.HasField("workflow_task_started_event_attributes"))
+    next_task = next((at for task in tasks if (at := task.event_time.ToDatetime(UTC)) > last), NEVER)
+    return [
+        event
+        for event in history_import.events_of(history.to_json())
+        if event.at > (next_task if event.kind in KIND_OF_UPDATE.values() else last)
+        and event.kind not in (EventKind.STARTED, EventKind.INTERRUPTED)
+    ]
+
+
+def before_upgrade(
+    histories: Sequence[WorkflowHistory], user_cluster: str, record: Record | None
+) -> BeforeUpgrade:
+    """Return what the run that continues these runs has to know. `record` is their record, if that exists."""
+    events = [*map(stored.upgraded_event, audit_events_in(histories))]
+    activities = [activity for history in histories for activity in _activities_in(history)]
+    found = _with_late_decline(_answers_in(events), histories[-1])
+    if _kind_of(histories[-1]).has_children:
+        return changed(found, fleet=_fleet_in(histories, events, activities))
+    plans = [each.result["plan"] for each in activities if each.result.get("plan")]
+    if record and record.phase is Phase.HELD and not found.held_since:  # the question was not delivered
+        found = changed(
+            found, hold=Failure.of(WAS_HELD, Failure.stating(record.reason)), held_since=record.updated_at
+        )
+    if record is None:
+        result = _result_after(activities, _kind_of(histories[-1]), user_cluster)
+    elif record.outcome:
+        result = ReplacementResult(outcome=record.outcome, user_cluster=user_cluster, reason=record.reason)
+    else:
+        result = None
+    return changed(
+        found,
+        plan=_plan_from(plans[-1]) if plans else None,
+        had_record=any("fence" in each.input and each.result for each in activities),
+        result=found.result or result,
+    )
+
+
+def _answers_in(events: Sequence[AuditEvent]) -> BeforeUpgrade:
+    """Follow the questions and the answers. A new question for approval voids the earlier approval."""
+    found, planned = BeforeUpgrade(), None
+    for event in events:
+        data = event.data
+        match event.kind:
+            case EventKind.PLANNED:
+                planned = data.get("plan")
+            case EventKind.ASKED if data["waiting_for"] == WaitReason.WAITING_FOR_APPROVAL:
+                found = changed(found, was_asked=True, shown=_plan_from(planned), approved=None, hold=None)
+            case EventKind.ASKED:
+                is_hold = {*data["choices"]} == RESOLVE  # a question about a node returns by itself
+                found = changed(found, hold=_cause_of_hold(data) if is_hold else None, held_since=event.at)
+            case EventKind.APPROVED if IN_PARENT in data:
+                found = changed(found, was_asked=True, shown=_plan_from(planned), approved=event)
+            case EventKind.APPROVED if found.was_asked:
+                found = changed(found, approved=event)
+            case EventKind.DECLINED:
+                found = changed(
+                    found, declined=Approval(approver=data["by"], comment=data.get("comment", ""))
+                )
+            case EventKind.RESOLVED if data.get("choice") == Choice.RETRY:
+                found = changed(found, hold=None)
+            case EventKind.FINISHED if "result" in data:
+                found = changed(found, result=stored.read(ReplacementResult, data["result"]))
+    return found
+
+
+def _with_late_decline(found: BeforeUpgrade, history: WorkflowHistory) -> BeforeUpgrade:
+    """Add a signal `decline` that Temporal has accepted while no worker ran."""
+    for event in reversed(history.events if found.was_asked and not found.approved else []):
+        if event.HasField("workflow_task_completed_event_attributes"):
+            break
+        signal = event.workflow_execution_signaled_event_attributes
+        if signal.signal_name == "decline":
+            with suppress(ValidationError):  # the run would have rejected it
+                return changed(found, declined=Approval.model_validate(_json_in(signal.input)))
+    return found
+
+
+def _plan_from(data: Any) -> Plan | None:
+    """A plan that cannot be read is unknown, so no approval of that plan counts."""
+    try:
+        return stored.read(Plan, data)
+    except ValidationError:
+        return None
+
+
+def _cause_of_hold(question: dict[str, Any]) -> Failure:
+    situation = stored.read(Situation, question.get("situation") or {})
+    return Failure.of(WAS_HELD, situation.failure or Failure.stating(situation.cause or question["reason"]))
+
+
+def _result_after(
+    activities: Sequence[_Activity], kind: kinds.RunKind, user_cluster: str
+) -> ReplacementResult | None:
+    """Return the result of a run whose last step was to delete its record after a success; None for any other run."""
+    last = next((each for each in reversed(activities) if "fence" in each.input), None)
+    if last is None or last.name not in DELETIONS_OF_THE_RECORD:
+        return None
+    has_doubts = any(each.result.get("uncured") or each.result.get("difference") for each in activities)
+    if has_doubts or last.input["fence"]["phase"] == Phase.ROLLING_BACK:
+        return None
+    reason = f"the {kind.noun} had finished its last step before the upgrade; the audit has its steps"
+    return ReplacementResult(outcome=kind.success, user_cluster=user_cluster, reason=reason)
+
+
+def _fleet_in(
+    histories: Sequence[WorkflowHistory], events: Sequence[AuditEvent], activities: Sequence[_Activity]
+) -> FleetBeforeUpgrade:
+    """Return the children, and the effects of the plans that the last question for approval was about."""
+    children = {(row.user_cluster, row.stateful_set): row for each in histories for row in _children_in(each)}
+    ended = {event.data["name"] for event in events if event.kind is EventKind.STEP}  # by their namespaces
+    effects: dict[str, str] = {}
+    planned: dict[str, str] = {}
+    for each in activities:
+        plan = _plan_from(each.result.get("plan")) if each.name == "preflight" else None
+        if plan and (target := plan.target) and target.user_cluster not in ended:
+            planned[f"{target.user_cluster}/{target.stateful_set}"] = digest_of_effects(target)
+        # A run that has inherited an approval plans again without asking.
+        elif each.name == DELIVERY and any(
+            event["kind"] == EventKind.APPROVED for event in each.input["events"]
+        ):
+            effects = effects or {**planned}
+    last_key = max((int(event.key) for event in events if event.key.isdecimal()), default=0)
+    return FleetBeforeUpgrade(children=[*children.values()], approved_effects=effects, last_key=last_key)
+
+
+def _children_in(history: WorkflowHistory) -> Iterator[FailedReplica]:
+    """Yield the row of each replacement that a fleet has started. A child that was terminated counts as running."""
+    requests: dict[int, dict[str, Any]] = {}
+    rows: dict[str, FailedReplica] = {}
+    for event in history.events:
+        said = getattr(event, event.WhichOneof("attributes") or "")
+        at = event.event_time.ToDatetime(UTC)
+        match event.WhichOneof("attributes"):
+            case "start_child_workflow_execution_initiated_event_attributes":
+                requests[event.event_id] = _json_in(said.input)
+            case "child_workflow_execution_started_event_attributes" if _is_replacement(said):
+                request, child = requests[said.initiated_event_id], said.workflow_execution
+                rows[child.run_id] = FailedReplica(
+                    user_cluster=request["user_cluster"],
+                    stateful_set=request["stateful_set"],
+                    replica=request["failed_replica"],
+                    stage=Stage.RUNNING,
+                    workflow_id=child.workflow_id,
+                    run_id=child.run_id,
+                    started_at=at,
+                )
+            case "workflow_execution_signaled_event_attributes" if said.signal_name == "replica_told":
+                told = _json_in(said.input)
+                if (row := rows.get(told.get("run_id", ""))) and told.get("event") == WaitReason.HELD:
+                    row.is_held = True
+            case _ if (end := _end_in(event)) and (row := rows.get(said.workflow_execution.run_id)):
+                row.end(*end, at)
+    yield from rows.values()
+
+
+def _is_replacement(child: Any) -> bool:
+    return bool(child.workflow_type.name == kinds.REPLACEMENT.workflow_type)
+
+
+def _end_in(event: HistoryEvent) -> tuple[Outcome, str] | None:
+    """Return the outcome and the reason if the event says that a child has ended by itself."""
+    if event.HasField("child_workflow_execution_canceled_event_attributes"):
+        return Outcome.CANCELLED, kinds.REPLACEMENT.when_cancelled
+    failure = event.child_workflow_execution_failed_event_attributes.failure
+    completed = event.child_workflow_execution_completed_event_attributes
+    data = _json_in(completed.result) or _json_in(failure.application_failure_info.details)
+    if not data:
+        return None
+    result = stored.read(ReplacementResult, data)
+    return result.outcome, result.reason
+
+
+def _activities_in(history: WorkflowHistory) -> list[_Activity]:
+    ends = (event.activity_task_completed_event_attributes for event in history.events)
+    results = {end.scheduled_event_id: end.result for end in ends if end.scheduled_event_id}
+    return [
+        _Activity(said.activity_type.name, _json_in(said.input), _json_in(results.get(event.event_id)))
+        for event in history.events
+        if (said := event.activity_task_scheduled_event_attributes).activity_type.name
+    ]
+
+
+def _kind_of(history: WorkflowHistory) -> kinds.RunKind:
+    return kinds.of_type(history.events[0].workflow_execution_started_event_attributes.workflow_type.name)
+
+
+def _json_in(payloads: Payloads | None) -> dict[str, Any]:
+    """Return the first payload if it is a JSON object."""
+    data = payloads.payloads[0].data if payloads and payloads.payloads else b""
+    with suppress(ValueError):  # anybody can send a signal
+        if isinstance(found := json.loads(data), dict):
+            return found
+    return {}

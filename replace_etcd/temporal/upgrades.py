@@ -1,0 +1,152 @@
+"""Follows a run across upgrades. Temporal terminates the run and starts another, but people see one run.
+
+The only link is the reason of the reset, in the last event of the earlier run and in the first task of the later run.
+"""
+
+from collections.abc import AsyncIterator, Sequence
+from typing import Any
+
+from temporalio.api.history.v1 import HistoryEvent
+from temporalio.client import (
+    Client,
+    WorkflowExecution,
+    WorkflowExecutionDescription,
+    WorkflowExecutionStatus,
+    WorkflowFailureError,
+    WorkflowHandle,
+    WorkflowHistory,
+    WorkflowHistoryEventFilterType,
+)
+from temporalio.exceptions import TerminatedError
+
+from replace_etcd.models import kinds
+from replace_etcd.models.workflow_format import UPGRADE
+from replace_etcd.temporal.any_id import literal
+from replace_etcd.temporal.encryption import decrypt, encryption_of
+
+FIRST_PAGE = 20
+
+
+async def beginning_of(client: Client, workflow_id: str, run_id: str) -> list[HistoryEvent]:
+    """Return a run's events up to the last command of its first completed task; all events if no task is completed."""
+    handle = client.get_workflow_handle(workflow_id, run_id=run_id)
+    events, has_begun = [], False
+    async for event in handle.fetch_history_events(page_size=FIRST_PAGE):
+        if has_begun and event.HasField("workflow_task_scheduled_event_attributes"):
+            break
+        has_begun = has_begun or event.HasField("workflow_task_completed_event_attributes")
+        events.append(event)
+    return events
+
+
+def upgraded_from(events: Sequence[HistoryEvent], run_id: str) -> list[str]:
+    """Return the runs that the run with these first events continues through upgrades, the oldest first."""
+    tasks = (event.workflow_task_failed_event_attributes for event in events)
+    bases = {task.new_run_id: task.base_run_id for task in tasks if task.failure.message == UPGRADE}
+    earlier: list[str] = []
+    while run_id := bases.pop(run_id, ""):
+        earlier.insert(0, run_id)
+    return earlier
+
+
+async def original_run_id(client: Client, workflow_id: str, run_id: str) -> str:
+    """Return the ID that a run had before any upgrade, by which people and the audit know the run."""
+    return [*upgraded_from(await beginning_of(client, workflow_id, run_id), run_id), run_id][0]
+
+
+async def audited_as(client: Client, run: WorkflowExecution) -> str:
+    """Return a run's ID in the audit. A fleet keeps its first ID there when it continues as new."""
+    first = run.raw_info.first_run_id or run.run_id
+    if first == run.run_id or kinds.of_type(run.workflow_type).continues_as_new:
+        return first
+    return await original_run_id(client, run.id, run.run_id)
+
+
+async def decrypted_history(client: Client, workflow_id: str, run_id: str) -> WorkflowHistory:
+    """Return a run's history with plain payloads."""
+    history = await client.get_workflow_handle(workflow_id, run_id=run_id).fetch_history()
+    for event in history.events:
+        decrypt(event, encryption_of(client.data_converter))
+    return history
+
+
+async def is_continued(client: Client, run: WorkflowExecution) -> bool:
+    """Whether an upgrade has terminated this run, so that another run continues it."""
+    return run.status is WorkflowExecutionStatus.TERMINATED and is_upgrade(await _end_of(client, run))
+
+
+async def _end_of(client: Client, run: WorkflowExecution) -> HistoryEvent:
+    handle = client.get_workflow_handle(run.id, run_id=run.run_id)
+    return await anext(
+        handle.fetch_history_events(event_filter_type=WorkflowHistoryEventFilterType.CLOSE_EVENT)
+    )
+
+
+def is_upgrade(end: HistoryEvent) -> bool:
+    """Whether the last event of a run is its termination by an upgrade."""
+    return end.workflow_execution_terminated_event_attributes.reason == UPGRADE
+
+
+async def last_of_chain(client: Client, run: WorkflowExecutionDescription) -> WorkflowExecutionDescription:
+    """Follow upgrades and continue-as-new to the last run of the chain. Only a fleet continues as new."""
+    while True:
+        if run.status is WorkflowExecutionStatus.CONTINUED_AS_NEW:
+            end = await _end_of(client, run)
+            run_id = end.workflow_execution_continued_as_new_event_attributes.new_execution_run_id
+        else:
+            run_id = await successor_of(client, run.id, run.run_id) if await is_continued(client, run) else ""
+        if not run_id:
+            return run
+        run = await client.get_workflow_handle(run.id, run_id=run_id).describe()
+
+
+async def without_continued(client: Client, runs: Sequence[WorkflowExecution]) -> list[WorkflowExecution]:
+    """Leave out the runs that an upgrade has continued, which a list would show as interrupted."""
+    return [run for run in runs if not await is_continued(client, run)]
+
+
+async def successor_of(client: Client, workflow_id: str, run_id: str) -> str:
+    """Return the ID of a run that continues this run after an upgrade; empty if Temporal has none."""
+    async for other in _runs_of(client, workflow_id):
+        if run_id in upgraded_from(await beginning_of(client, workflow_id, other), other):
+            return other
+    return ""
+
+
+async def _runs_of(client: Client, workflow_id: str) -> AsyncIterator[str]:
+    """Yield the run IDs of a workflow ID. The newest comes first, because Temporal's list lags."""
+    yield (await client.get_workflow_handle(workflow_id).describe()).run_id
+    async for run in client.list_workflows(f"WorkflowId = {literal(workflow_id)}"):
+        yield run.run_id
+
+
+class FollowingHandle(WorkflowHandle[Any, Any]):
+    """A handle that moves to the next run if an upgrade terminates the run whose result it awaits."""
+
+    def __init__(self, client: Client, workflow_id: str, run_id: str | None, result_type: type) -> None:
+        super().__init__(client, workflow_id, run_id=run_id, result_run_id=run_id, result_type=result_type)
+        self._given_run_id = run_id
+
+    @property
+    def run_id(self) -> str | None:
+        """The ID with which the handle was made, because people know the run by that ID."""
+        return self._given_run_id
+
+    async def result(self, **options: Any) -> Any:
+        """Wait for the result of the run, or of the run that continues it."""
+        while True:
+            try:
+                return await super().result(**options)
+            except WorkflowFailureError as error:
+                if not (isinstance(error.cause, TerminatedError) and error.cause.message == UPGRADE):
+                    raise
+                if not await self._move_on():
+                    raise
+
+    async def _move_on(self) -> bool:
+        if self._run_id is None:  # the handle means the newest run
+            return not await is_continued(self._client, await self.describe())
+        successor = await successor_of(self._client, self.id, self._run_id)
+        if successor:
+            self._run_id = self._result_run_id = successor
+        return bool(successor)

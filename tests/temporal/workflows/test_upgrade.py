@@ -1,0 +1,525 @@
+"""The guards of an upgrade, with scripted workers of two formats. tests/lab/compatibility has the real releases."""
+
+import asyncio
+from datetime import timedelta
+
+import pytest
+import pytest_asyncio
+from structlog.testing import capture_logs
+from temporalio.client import Client, WorkflowExecutionStatus, WorkflowUpdateFailedError
+from temporalio.contrib.pydantic import pydantic_data_converter
+
+from lab.temporal_server import running_temporal
+from replace_etcd.audit import completion, receipts
+from replace_etcd.audit.keeper import AuditKeeper
+from replace_etcd.audit.summary import summary_of
+from replace_etcd.models import changed
+from replace_etcd.models.audit import EventKind
+from replace_etcd.models.channel import Channel
+from replace_etcd.models.phase import Phase
+from replace_etcd.models.plan import Resume
+from replace_etcd.models.recovery import Procedure
+from replace_etcd.models.recovery_steps import Verified
+from replace_etcd.models.steps import PreflightResult
+from replace_etcd.models.workflow_format import FORMAT
+from replace_etcd.temporal import other_formats, replacements, upgrades
+from replace_etcd.temporal.service import register_search_attributes
+from tests.support.scripted.procedures import select
+from tests.support.scripted.script import PLAN, TARGET, VOTERS
+from tests.support.scripted.scripted_recovery import asked, in_time, script_recovery, start_recovery
+from tests.support.scripted.two_formats import NEWER, OLDER, TwoFormats
+from tests.support.scripted.whole_node import has_failed
+from tests.support.temporal.guarded_temporal import guarded
+from tests.support.temporal.replay import replay
+from tests.support.waiting import until
+from worker import WORKFLOWS
+
+pytestmark = [pytest.mark.tier("ci"), pytest.mark.asyncio(loop_scope="module")]
+ANN = {"approver": "ann"}
+CONFIRMED = {**ANN, "confirm": "kube-etcd"}
+ANOTHER_MEMBER = changed(TARGET, member_id="b9")
+
+
+@pytest_asyncio.fixture(scope="module", loop_scope="module")
+async def client(tmp_path_factory):
+    async with running_temporal(tmp_path_factory.mktemp("temporal")) as server:
+        connected = await Client.connect(server.address, data_converter=pydantic_data_converter)
+        await register_search_attributes(connected)
+        yield connected
+
+
+@pytest_asyncio.fixture(loop_scope="module")
+async def team(client, tmp_path):
+    audit = AuditKeeper(f"sqlite:///{tmp_path / 'audit.db'}")
+    yield TwoFormats(client, audit)
+    await audit.close()
+
+
+def newest(team, run):
+    return replacements.handle(team.client, run.id, None)
+
+
+async def ending(team, run):
+    """The end of a run, through a handle with the ID that its start has returned."""
+    followed = replacements.handle(team.client, run.id, run.first_execution_run_id)
+    ended = await in_time(replacements.ending(followed))
+    await replay((await followed.fetch_history()).to_json())
+    return ended
+
+
+def plans(team, **fields):
+    team.script.answers["preflight"] = PreflightResult(plan=changed(PLAN, **fields))
+
+
+async def begun_until(team, step, *, update_id=None):
+    """Let the older worker begin an approved replacement, and stop that worker in this step."""
+    begun = team.script.block(step)
+    async with team.worker(OLDER):
+        run = await team.start(require_approval=True)
+        await asked(run, "approval")
+        if update_id:
+            digest = receipts.digest_of(EventKind.APPROVED, {"by": "ann", "comment": ""})
+            receipt = (receipts.key_of(update_id), "ann", digest, run.id, run.first_execution_run_id)
+            await team.audit.ask(lambda store: store.remember(*receipt))
+        await run.execute_update("approve", ANN, id=update_id)
+        await in_time(begun.wait())
+    return run
+
+
+async def waiting(team, number=OLDER):
+    async with team.worker(number):
+        run = await team.start(require_approval=True)
+        await asked(run, "approval")
+        await until(
+            lambda: team.audit.ask(lambda store: [run for run in store.list().items if run.waiting_for])
+        )
+    return run
+
+
+async def run_ids(team, run):
+    """The run's ID after each upgrade."""
+    last = (await newest(team, run).describe()).run_id
+    return [*upgrades.upgraded_from(await upgrades.beginning_of(team.client, run.id, last), last), last]
+
+
+@pytest.mark.parametrize("kind", WORKFLOWS, ids=lambda kind: kind.__name__)
+async def test_every_workflow_states_its_format_even_for_an_invalid_input(team, kind):
+    input = {} if kind.__name__ == "DeliverAudit" else {"unknown": 1}
+    async with team.worker():
+        run = await team.client.start_workflow(kind.__name__, input, id=team.queue, task_queue=team.queue)
+        await in_time(asyncio.gather(run.result(), return_exceptions=True))
+    assert (await other_formats.open_run(team.client, run.id, run.first_execution_run_id)).format == FORMAT
+
+
+@pytest.mark.parametrize(("begun_by", "given_to"), [(OLDER, FORMAT), (NEWER, FORMAT), (FORMAT, OLDER)])
+async def test_the_history_of_another_format_is_not_replayed(team, begun_by, given_to):
+    run = await waiting(team, begun_by)
+    team.script.calls.clear()
+
+    async def has_failed_a_task():
+        return (await run.describe()).raw_description.pending_workflow_task.attempt > 1
+
+    async with team.worker(given_to):
+        await run.signal("approve", ANN)
+        await until(has_failed_a_task)
+    assert (team.script.calls, (await run.describe()).status) == ([], WorkflowExecutionStatus.RUNNING)
+
+
+async def test_several_workers_reset_a_run_once(team, monkeypatch):
+    run = await waiting(team)
+    found = await team.listed()
+    monkeypatch.setattr(other_formats, "WAIT_SECONDS", 0.05)
+    monkeypatch.setattr(team.other_formats, "runs", lambda: asyncio.sleep(0, found))
+    with capture_logs() as logged:
+        await asyncio.gather(*(team.other_formats.upgrade() for _ in range(4)))
+    assert [run.first_execution_run_id, *(line["run_id"] for line in logged)] == await run_ids(team, run)
+
+
+async def test_an_outdated_search_does_not_terminate_a_later_run(team, monkeypatch):
+    run = await waiting(team)
+    found = await team.listed()
+    await run.terminate()
+    later = await team.client.start_workflow("ReplaceEtcdReplica", {}, id=run.id, task_queue=team.queue)
+    monkeypatch.setattr(team.other_formats, "runs", lambda: asyncio.sleep(0, found))
+    await team.other_formats.upgrade()
+    assert await run_ids(team, run) == [later.first_execution_run_id]
+
+
+async def test_a_run_that_is_terminated_right_before_its_reset_stays_stopped(team, monkeypatch):
+    run = await begun_until(team, "take_snapshot")
+    found = await team.listed()
+    await run.terminate()
+    monkeypatch.setattr(team.other_formats, "runs", lambda: asyncio.sleep(0, found))
+    monkeypatch.setattr(team.other_formats, "_is_open", lambda *_: asyncio.sleep(0, True))
+    async with team.upgraded():
+        assert (await in_time(replacements.ending(newest(team, run)))).outcome == "cancelled"
+    assert "remove_member" not in team.script.calls
+
+
+async def test_a_newer_run_is_named_and_not_reset(team):
+    run = await waiting(team, NEWER)
+    await team.listed()
+    (why,) = await team.other_formats.upgrade()
+    assert f"a newer release has begun {run.id}" in str(why)
+    assert await team.runs.why_not_continued(team.queue) == [why]
+    assert await run_ids(team, run) == [run.first_execution_run_id]
+
+
+async def test_a_run_that_temporal_does_not_reset_is_named_with_the_command(team):
+    run = await waiting(team)
+    await team.listed()
+    server = team.client.service_client.config.target_host
+    async with guarded(server, refused=["ResetWorkflowExecution"]) as address:
+        (why,) = await other_formats.OtherFormats(await Client.connect(address), team.queue).upgrade()
+    assert all(part in str(why) for part in (run.id, "temporal workflow reset", "unauthorized"))
+
+
+async def test_nothing_is_reset_and_no_worker_begins_while_an_older_worker_polls(team, monkeypatch):
+    run = await waiting(team)
+    await team.listed()
+    reported = asyncio.Event()
+    monkeypatch.setattr(team.other_formats, "_report", lambda _: reported.set())
+    begins = asyncio.create_task(team.other_formats.wait_for_other_workers())
+    await in_time(reported.wait())
+    await team.other_formats.upgrade_once()
+    assert (begins.done(), len(await run_ids(team, run))) == (False, 1)
+    monkeypatch.setattr(replacements, "LONGEST_POLL", timedelta())
+    await in_time(begins)
+    await team.other_formats.upgrade_once()
+    assert len(await run_ids(team, run)) == 2
+
+
+async def test_a_worker_does_not_wait_if_its_own_format_is_at_work(team):
+    await waiting(team)
+    await waiting(team, FORMAT)
+    await in_time(team.other_formats.wait_for_other_workers())
+
+
+async def test_a_run_that_an_older_worker_takes_after_the_reset_is_reset_again(team):
+    run = await begun_until(team, "take_snapshot")
+    await team.listed()
+    await team.other_formats.upgrade()
+    again = team.script.block("take_snapshot")
+    async with team.worker(OLDER):
+        await in_time(again.wait())
+    async with team.upgraded():
+        ended = await ending(team, run)
+    assert (ended.outcome, ended.result.approved_by, len(await run_ids(team, run))) == ("replaced", "ann", 3)
+
+
+@pytest.mark.parametrize("step", ["claim_replacement_record", "take_snapshot", "wait_for_voter"])
+async def test_an_approved_run_continues_and_is_one_run_everywhere(team, step):
+    run = await begun_until(team, step)
+    done, first = team.script.calls[:-1], run.first_execution_run_id
+    if step == "wait_for_voter":
+        plans(team, resume=Resume(step=Phase.ADDING, why=""))
+    waits_since_before = asyncio.create_task(ending(team, run))
+    async with team.upgraded():
+        ended = await waits_since_before
+    assert (ended.outcome, ended.result.approved_by) == ("replaced", "ann")
+    assert (await replacements.find(team.client, first)).status is WorkflowExecutionStatus.COMPLETED
+    described = [
+        await team.client.get_workflow_handle(run.id, run_id=each).describe()
+        for each in await run_ids(team, run)
+    ]
+    (last,) = await upgrades.without_continued(team.client, described)
+    assert await upgrades.audited_as(team.client, last) == first
+    assert {notice.run_id for notice in team.script.notices} == {first}
+    (view,) = (await team.audit.ask(lambda store: store.list())).items
+    assert (view.run_id, view.outcome, view.approved_by) == (first, "replaced", "ann")
+    details = await team.audit.ask(lambda store: store.show(first))
+    steps = [event.data["name"] for event in details.events if event.kind == "step"]
+    assert [name for name in steps[: steps.index("examine_reset")] if name != step] == done
+    assert [event.kind for event in details.events].count("approved") == 1
+    assert "an upgrade of replace-etcd continued the run" in summary_of(details).requested[-1]
+    assert (await team.audit.ask(lambda store: store.verify())).problems == []
+
+
+async def test_the_janitor_calls_an_upgraded_run_interrupted_only_if_somebody_terminates_it(
+    team, monkeypatch
+):
+    monkeypatch.setattr(completion, "SILENT_FOR", timedelta())
+    run = await waiting(team)
+
+    async def outcomes():
+        await completion.complete_audit(team.audit, team.runs)
+        return [view.outcome for view in (await team.audit.ask(lambda store: store.list())).items]
+
+    await team.listed()
+    await team.other_formats.upgrade()
+    assert await outcomes() == [None]
+    await newest(team, run).terminate()
+    assert await outcomes() == ["interrupted"]
+
+
+@pytest.mark.parametrize(
+    ("step", "outcome"), [("claim_replacement_record", "refused"), ("take_snapshot", "rolled_back")]
+)
+async def test_an_approval_does_not_cover_another_plan(team, step, outcome):
+    run = await begun_until(team, step)
+    plans(team, target=ANOTHER_MEMBER)
+    async with team.upgraded():
+        ended = await ending(team, run)
+    assert (ended.outcome, "has another member now" in ended.reason) == (outcome, True)
+    assert "remove_member" not in team.script.calls
+
+
+@pytest.mark.parametrize("has_token", [True, False])
+async def test_a_worker_that_needs_a_verified_approval_takes_over_no_other(team, has_token):
+    run = await begun_until(
+        team, "take_snapshot", update_id=(has_token and Channel.HTTP_API.new_update_id()) or None
+    )
+    async with team.upgraded(only_verified_approvals=True):
+        if has_token:
+            assert (await ending(team, run)).outcome == "replaced"
+        else:
+            await asked(newest(team, run), "approval")
+            assert team.script.calls == ["preflight"]
+    (view,) = (await team.audit.ask(lambda store: store.list())).items
+    assert view.approval_verified is has_token
+
+
+async def test_a_run_that_waits_for_approval_waits_again_under_any_policy(team):
+    plans(team, needs_approval=True)
+    async with team.worker(OLDER):
+        run = await team.start()
+        await run.signal("approve", {"approver": "too early"})
+        await asked(run, "approval")
+    plans(team)
+    async with team.upgraded():
+        await asked(newest(team, run), "approval")
+        assert {*team.script.calls} == {"preflight"}
+        await newest(team, run).execute_update("approve", ANN)
+        assert (await ending(team, run)).outcome == "replaced"
+
+
+async def test_a_decline_that_arrives_between_the_workers_counts(team):
+    run = await waiting(team)
+    await run.signal("decline", ANN)
+    async with team.upgraded():
+        assert (await ending(team, run)).outcome == "declined"
+    assert team.script.calls == []
+
+
+async def test_a_declined_recovery_only_removes_its_pods(team):
+    begun = team.script.block("delete_recovery_pods")
+    async with team.worker(OLDER):
+        run = await start_recovery(team)
+        await asked(run, "approval")
+        await run.execute_update("decline", ANN)
+        await in_time(begun.wait())
+    async with team.upgraded():
+        assert (await ending(team, run)).outcome == "declined"
+    assert (team.script.records, "examine_data" in team.script.calls) == ({}, False)
+
+
+@pytest.mark.parametrize("how", ["signal", "cancel"])
+async def test_a_stop_counts(team, how):
+    run = await begun_until(team, "take_snapshot")
+    await (run.signal("abort", {"by": "bob"}) if how == "signal" else run.cancel())
+    async with team.upgraded():
+        assert (await ending(team, run)).outcome == "cancelled"
+    assert (team.script.records, "remove_member" in team.script.calls) == ({}, False)
+
+
+async def held(team):
+    team.script.fail("add_member", "NoProgress")
+    async with team.worker(OLDER):
+        run = await team.start()
+        await asked(run, "resolve")
+        await until(
+            lambda: team.audit.ask(lambda store: [run for run in store.list().items if run.waiting_for])
+        )
+    plans(team, resume=Resume(step=Phase.ADDING, why=""))
+    return run
+
+
+async def test_a_hold_lasts_until_somebody_answers(team):
+    run = await held(team)
+    async with team.upgraded():
+        question = await asked(newest(team, run), "resolve")
+        assert ("add_member went wrong" in question.reason, "add_member" in team.script.calls) == (
+            True,
+            False,
+        )
+        await newest(team, run).execute_update("resolve", {"choice": "retry", "by": "ann"})
+        assert (await ending(team, run)).outcome == "replaced"
+
+
+async def test_a_hold_that_only_the_record_shows_lasts_too(team):
+    team.script.fail("add_member", "NoProgress")
+    await begun_until(team, "note_hold")
+    (record,) = team.script.records.values()
+    team.script.records["user-cluster-1"] = changed(record, phase=Phase.HELD)
+    async with team.upgraded():
+        await asked(replacements.handle(team.client, record.workflow_id, None), "resolve")
+    assert "add_member" not in team.script.calls
+
+
+async def test_a_repeated_hold_needs_a_verified_retry(team):
+    run = await held(team)
+    async with team.upgraded(only_verified_approvals=True):
+        await asked(newest(team, run), "resolve")
+        with pytest.raises(WorkflowUpdateFailedError):
+            await newest(team, run).execute_update("resolve", {"choice": "retry", "by": "ann"})
+
+
+async def test_an_abort_between_the_workers_ends_a_hold(team):
+    run = await held(team)
+    await run.signal("abort", {"by": "bob"})
+    async with team.upgraded():
+        assert (await ending(team, run)).outcome == "left_incomplete"
+    assert "add_member" not in team.script.calls
+
+
+async def test_a_run_whose_outcome_is_in_the_record_is_not_continued(team):
+    run = await held(team)
+    team.script.records["user-cluster-1"] = changed(
+        team.script.records["user-cluster-1"], outcome="left_incomplete"
+    )
+    async with team.upgraded():
+        assert (await ending(team, run)).outcome == "left_incomplete"
+    assert team.script.calls == []
+
+
+@pytest.mark.parametrize("step", ["delete_replacement_record", "send_notification"])
+async def test_a_run_that_had_finished_replaces_nothing_again(team, step):
+    begun = team.script.block(step)
+    async with team.worker(OLDER):
+        run = await team.start()
+        await in_time(begun.wait())
+    team.script.records.clear()
+    async with team.upgraded():
+        assert (await ending(team, run)).outcome == "replaced"
+    assert team.script.calls == []
+
+
+async def test_a_run_that_had_rolled_back_does_not_begin_again(team):
+    team.script.fail("take_snapshot")
+    begun = team.script.block("delete_replacement_record")
+    async with team.worker(OLDER):
+        run = await team.start()
+        await in_time(begun.wait())
+    team.script.records.clear()
+    async with team.upgraded():
+        assert (await ending(team, run)).outcome == "refused"
+    assert team.script.calls == []
+
+
+async def recovery_until(team, step):
+    begun = team.script.block(step)
+    async with team.worker(OLDER):
+        run = await start_recovery(team)
+        await asked(run, "approval")
+        await run.execute_update("approve", CONFIRMED)
+        await in_time(begun.wait())
+    return run
+
+
+async def test_a_restore_before_its_switch_is_rolled_back_and_asks_again(team):
+    run = await recovery_until(team, "confirm_source")
+    async with team.upgraded():
+        await asked(newest(team, run), "approval")
+    assert {"start_members", "start_clients"} <= {*team.script.calls}
+    assert "stop_members" not in team.script.calls
+
+
+async def test_a_restore_after_its_switch_finishes_on_its_approval(team):
+    run = await recovery_until(team, "start_members")
+    script_recovery(team.script, resume=Phase.SWITCHING)
+    async with team.upgraded():
+        assert (await ending(team, run)).outcome == "recovered"
+    assert "discard_restored_data" not in team.script.calls
+
+
+@pytest.mark.parametrize("is_same", [True, False])
+async def test_the_approval_of_a_repair_counts_if_the_plan_is_the_same(team, is_same):
+    select(team.script, Procedure.UPDATE_PEER_URLS)
+    team.script.answers["update_peer_urls"] = Verified(members=VOTERS)
+    run = await recovery_until(team, "update_peer_urls")
+    if not is_same:
+        select(team.script, Procedure.START_PODS)
+    async with team.upgraded():
+        if is_same:
+            assert (await ending(team, run)).outcome == "recovered"
+        else:
+            await asked(newest(team, run), "approval")
+
+
+async def test_the_hold_of_a_recovery_lasts_until_somebody_answers(team):
+    team.script.fail("start_members", "NoProgress")
+    async with team.worker(OLDER):
+        run = await start_recovery(team)
+        await asked(run, "approval")
+        await run.execute_update("approve", CONFIRMED)
+        await asked(run, "resolve")
+        await until(
+            lambda: team.audit.ask(
+                lambda store: [run for run in store.list().items if run.waiting_for == "held"]
+            )
+        )
+    script_recovery(team.script, resume=Phase.STARTING)
+    async with team.upgraded():
+        await asked(newest(team, run), "resolve")
+        assert team.script.calls == ["note_recovery_reason"]
+        await newest(team, run).execute_update("resolve", {"choice": "retry", "by": "ann"})
+        assert (await ending(team, run)).outcome == "recovered"
+
+
+async def fleet_until(team, step, **request):
+    """Let the older worker begin an approved fleet of two namespaces, one at a time. Return it, and the namespaces."""
+    names = [f"{team.queue[:8]}-{letter}" for letter in "ab"]
+    has_failed(team.script, *names)
+    begun = team.script.block(step)
+    async with team.worker(OLDER):
+        run = await team.client.start_workflow(
+            "ReplaceFailedReplicas", {"at_once": 1, **request}, id=team.queue, task_queue=team.queue
+        )
+        await asked(run, "approval")
+        await run.execute_update("approve", ANN)
+        await in_time(begun.wait())
+        await until(
+            lambda: team.audit.ask(
+                lambda store: store.show(run.first_execution_run_id).replacement.approved_by
+            )
+        )
+    return run, names
+
+
+async def rows_of(team, run):
+    ended = await ending(team, run)
+    return ended.outcome, [row["outcome"] for row in await newest(team, run).query("replicas")]
+
+
+async def test_a_fleet_keeps_its_approval_and_its_children_and_starts_no_other(team):
+    run, names = await fleet_until(team, "take_snapshot")
+    has_failed(team.script, *names, "failed-later")
+    async with team.upgraded(2):
+        assert await rows_of(team, run) == ("refused", ["replaced", "replaced", "refused"])
+    views = (await team.audit.ask(lambda store: store.list())).items
+    assert sorted(view.outcome for view in views) == ["refused", "replaced", "replaced"]
+
+
+async def test_the_approval_of_a_fleet_does_not_cover_another_plan(team):
+    run, _ = await fleet_until(team, "take_snapshot")
+    plans(team, target=ANOTHER_MEMBER)
+    async with team.upgraded(2):
+        assert await rows_of(team, run) == ("rolled_back", ["rolled_back", "refused"])
+
+
+async def test_a_fleet_that_holds_for_a_failed_child_starts_no_other(team):
+    team.script.fail("take_snapshot")
+    run, _ = await fleet_until(team, "send_notification", max_refused=1)
+    async with team.worker(OLDER):
+        await asked(run, "resolve")
+    async with team.upgraded():
+        await asked(newest(team, run), "resolve")
+    assert "claim_replacement_record" not in team.script.calls
+
+
+async def test_a_cancelled_fleet_starts_no_further_child(team):
+    run, names = await fleet_until(team, "take_snapshot")
+    await run.cancel()
+    async with team.upgraded(2):
+        assert (await ending(team, run)).outcome == "cancelled"
+    assert await replacements.find(team.client, names[1]) is None
