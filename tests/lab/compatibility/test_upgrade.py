@@ -265,7 +265,7 @@ async def test_an_approved_replacement_needs_no_second_approval(source, procedur
 @pytest.mark.parametrize(("phase", "asks_again"), [("switching", True), ("starting", False)])
 async def test_a_restore_asks_again_only_before_its_switch(source, phase, asks_again, tmp_path):
     async with running_product(proxied_lab_backend(LabOptions(), tmp_path), tmp_path) as product:
-        product.environment |= kept_audit(tmp_path)
+        product.environment |= {"REPLACE_ETCD_SNAPSHOT_DIR": str(tmp_path), **kept_audit(tmp_path)}
         before = await workloads(product)
         await write(product, "kube-etcd-2", "before")
         for pod in ("kube-etcd-0", "kube-etcd-1"):
