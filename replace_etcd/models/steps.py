@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from datetime import UTC, datetime
 from typing import Any, Self
 
-from pydantic import Field
+from pydantic import Field, ValidationInfo, model_validator
 
 from replace_etcd.models import Message, Successor
 from replace_etcd.models.audit import AuditEvent
@@ -18,8 +18,11 @@ from replace_etcd.models.plan import Backup, Check, DrainedPod, Member, Plan
 from replace_etcd.models.reason import WithReasons, Worded
 from replace_etcd.models.result import EtcdNow, Outcome, Snapshot
 from replace_etcd.models.target import IfSet, ReplacementTarget
+from replace_etcd.models.workflow_format import FORMAT
 
 LONG_AGO = datetime.fromtimestamp(0, UTC)
+GENERATION = f"generation_in_format_{FORMAT}"
+"""A worker of another format cannot decode a fence with this key, so Temporal retries the step on another worker."""
 
 
 class Fence(Successor):
@@ -32,7 +35,7 @@ class Fence(Successor):
     first_run_id: str
     """Stays the same when the workflow is reset, unlike `run_id`."""
     run_id: str
-    generation: int
+    generation: int = Field(alias=GENERATION)
     """The sequence number of the step within its run."""
     phase: Phase
     furthest: Phase = Phase.PREFLIGHT
@@ -44,6 +47,13 @@ class Fence(Successor):
 
     None if the workflow is of a release that does not track them.
     """
+
+    @model_validator(mode="before")
+    @classmethod
+    def _must_be_of_this_format(cls, data: Any, info: ValidationInfo) -> Any:
+        if info.mode == "json" and GENERATION not in data:
+            raise ValueError("the step belongs to a run of another format")
+        return data
 
     def has_seen_the_end_of(self, run_id: str, generation: int) -> bool:
         """Whether the given step is an earlier step of this run that returned a result, and so changes nothing more."""

@@ -16,6 +16,7 @@ from lab.fixture.names import DISRUPTION_BUDGET, REPLICAS, STATEFUL_SET
 from lab.judge import Sighting
 from lab.kube_client import ApiError, Json, KubeClient
 from lab.models import Evidence, Member
+from replace_etcd.models.steps import GENERATION
 from replace_etcd.stored import record_from
 from tests.support.faults.judge import ClusterState, Listed, Pod
 from tests.support.faults.run_context import Place, RunContext
@@ -152,7 +153,7 @@ async def ended_steps(temporal: Client, user_cluster: str, entries: list[Entry])
             if event.HasField("activity_task_completed_event_attributes"):
                 payloads = given[event.activity_task_completed_event_attributes.scheduled_event_id]
                 if fence := (json.loads(payloads[0].data) if payloads else {}).get("fence"):
-                    found.add(step_key(fence["run_id"], fence["generation"]))
+                    found.add(step_key(fence["run_id"], fence[GENERATION]))
     return frozenset(found)
 
 

@@ -7,7 +7,7 @@ import pytest
 from temporalio.api.enums.v1 import EventType
 
 from replace_etcd.models.result import Outcome
-from replace_etcd.models.steps import PreflightResult
+from replace_etcd.models.steps import GENERATION, PreflightResult
 from replace_etcd.temporal.task_queues import waits_of
 from tests.support.scripted.declared import COMPENSATIONS, WAITS
 from tests.support.scripted.order_of_steps import JOIN, MAKE_ROOM, RESTORE
@@ -116,7 +116,7 @@ async def test_every_step_input_has_a_generation_and_a_phase(scripted: ScriptedW
     handle = await scripted.start()
     await handle.result()
     fences = [scripted.script.inputs[name]["fence"] for name in scripted.script.calls[1:]]
-    assert [fence["generation"] for fence in fences] == list(range(1, len(fences) + 1))
+    assert [fence[GENERATION] for fence in fences] == list(range(1, len(fences) + 1))
     assert {fence["first_run_id"] for fence in fences} == {handle.first_execution_run_id}
     assert scripted.script.inputs["cordon_node"]["fence"]["phase"] == "draining"
     assert scripted.script.inputs["add_member"]["fence"]["phase"] == "adding"

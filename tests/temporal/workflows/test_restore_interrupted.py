@@ -11,7 +11,7 @@ from replace_etcd.models import changed
 from replace_etcd.models.janitor import JanitorAction
 from replace_etcd.models.phase import PAST_THE_REMOVAL, Phase
 from replace_etcd.models.result import Outcome
-from replace_etcd.models.steps import RemovalSettled, StepResult
+from replace_etcd.models.steps import GENERATION, RemovalSettled, StepResult
 from replace_etcd.temporal.search_attributes import FAILED_REPLICA, OUTCOME, REQUESTED_BY, USER_CLUSTER
 from tests.support.scripted.interrupted import FIND, ONE, TAKE, found, records, restored
 from tests.support.scripted.order_of_steps import ROLL_BACK_ORDER
@@ -43,7 +43,7 @@ async def test_every_step_input_names_the_previous_runs_and_the_new_holder(scrip
     assert fence["first_run_id"] == handle.first_execution_run_id
     taking = scripted.script.inputs[TAKE]
     assert (taking["from_first_run"], taking["by_hand"]) == ("the-first", None)
-    assert taking["fence"]["generation"] == 0 < fence["generation"]
+    assert taking["fence"][GENERATION] == 0 < fence[GENERATION]
 
 
 @pytest.mark.parametrize("phase", some_of(PAST_THE_REMOVAL, Phase.REMOVING, Phase.RESTORING))

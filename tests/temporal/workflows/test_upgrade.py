@@ -20,7 +20,7 @@ from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Resume
 from replace_etcd.models.recovery import Procedure
 from replace_etcd.models.recovery_steps import Verified
-from replace_etcd.models.steps import PreflightResult
+from replace_etcd.models.steps import Fence, PreflightResult
 from replace_etcd.models.workflow_format import FORMAT
 from replace_etcd.temporal import other_formats, replacements, upgrades
 from replace_etcd.temporal.service import register_search_attributes
@@ -123,6 +123,14 @@ async def test_the_history_of_another_format_is_not_replayed(team, begun_by, giv
         await run.signal("approve", ANN)
         await until(has_failed_a_task)
     assert (team.script.calls, (await run.describe()).status) == ([], WorkflowExecutionStatus.RUNNING)
+
+
+async def test_no_worker_can_decode_the_step_of_another_format():
+    own = Fence(workflow_id="w", first_run_id="r", run_id="r", generation=1, phase=Phase.CLEANING)
+    assert Fence.model_validate_json(own.model_dump_json()) == own
+    assert {"generation", f"generation_in_format_{NEWER}"}.isdisjoint(own.model_dump())
+    with pytest.raises(ValueError, match="another format"):
+        Fence.model_validate_json(own.model_dump_json(by_alias=False))
 
 
 async def test_several_workers_reset_a_run_once(team, monkeypatch):
