@@ -103,10 +103,10 @@ async def test_worker_that_has_just_stopped_is_named_although_temporal_still_lis
     client, terminal, script, request_, monkeypatch, capsys
 ):
     async def is_listed(*_):
-        return True
+        return ["a worker"]
 
     await replacements.start(client, request_, NOBODY)
-    monkeypatch.setattr(replacements, "_is_polled", is_listed)
+    monkeypatch.setattr(replacements, "pollers", is_listed)
     monkeypatch.setattr(replacements, "QUERY_TIMEOUT", timedelta(seconds=1))
     monkeypatch.setenv("TEMPORAL_ADDRESS", client.service_client.config.target_host)
     assert await status.status.__wrapped__(name=request_.user_cluster) == 0

@@ -1,7 +1,9 @@
 """The guards of an upgrade, with scripted workers of two formats. tests/lab/compatibility has the real releases."""
 
 import asyncio
+import shlex
 from datetime import timedelta
+from types import SimpleNamespace
 
 import pytest
 import pytest_asyncio
@@ -13,6 +15,8 @@ from lab.temporal_server import running_temporal
 from replace_etcd.audit import completion, receipts
 from replace_etcd.audit.keeper import AuditKeeper
 from replace_etcd.audit.summary import summary_of
+from replace_etcd.cli import attend
+from replace_etcd.cli.exits import CliError
 from replace_etcd.models import changed
 from replace_etcd.models.audit import EventKind
 from replace_etcd.models.channel import Channel
@@ -24,6 +28,7 @@ from replace_etcd.models.steps import Fence, PreflightResult
 from replace_etcd.models.workflow_format import FORMAT
 from replace_etcd.temporal import other_formats, replacements, upgrades
 from replace_etcd.temporal.service import register_search_attributes
+from tests.support.clients.binaries import beside_python
 from tests.support.scripted.procedures import select
 from tests.support.scripted.script import PLAN, TARGET, VOTERS
 from tests.support.scripted.scripted_recovery import asked, in_time, script_recovery, start_recovery
@@ -179,7 +184,25 @@ async def test_a_run_that_temporal_does_not_reset_is_named_with_the_command(team
     server = team.client.service_client.config.target_host
     async with guarded(server, refused=["ResetWorkflowExecution"]) as address:
         (why,) = await other_formats.OtherFormats(await Client.connect(address), team.queue).upgrade()
-    assert all(part in str(why) for part in (run.id, "temporal workflow reset", "unauthorized"))
+    assert all(part in str(why) for part in (run.id, "unauthorized"))
+    (why,) = await team.runs.why_not_continued(team.queue)
+    _, *words = shlex.split(*why.remedies[0].commands)
+    reset = await asyncio.create_subprocess_exec(beside_python("temporal"), *words)
+    assert (await reset.wait(), len(await run_ids(team, run))) == (0, 2)
+
+
+async def test_local_mode_refuses_a_newer_run(team):
+    run = await waiting(team, NEWER)
+    await team.listed()
+    attendant = attend.Attendant(SimpleNamespace(client=team.client), await run.describe(), None, by="ann")
+    with pytest.raises(CliError, match="a newer release has begun"):
+        await attendant.attend()
+
+
+async def test_local_mode_sends_no_answer_to_the_question_of_an_older_run(team):
+    run = await waiting(team)
+    with pytest.raises(CliError, match="an older release has begun"):
+        await attend.require_own_format(team.client, await run.describe())
 
 
 async def test_nothing_is_reset_and_no_worker_begins_while_an_older_worker_polls(team, monkeypatch):

@@ -1,4 +1,4 @@
-"""Each procedure has a table of its phases, and a phase of a newer release is named and never continued."""
+"""Each procedure has a table of its phases, and a phase of a newer release is named."""
 
 from datetime import UTC, datetime
 from types import SimpleNamespace
@@ -7,7 +7,6 @@ import pytest
 from temporalio.common import SearchAttributePair, TypedSearchAttributes
 
 from replace_etcd.cli import attend
-from replace_etcd.cli.exits import CliError, Exit
 from replace_etcd.models import phase_tables as phases
 from replace_etcd.models.kinds import phases_of
 from replace_etcd.models.phase import IRREVERSIBLE, Phase
@@ -35,16 +34,13 @@ def test_the_action_selects_the_table_unless_members_are_added():
 
 
 @pytest.mark.parametrize("workflow_type", ["ReplaceEtcdReplica", "RecoverEtcd"])
-def test_local_run_in_a_phase_of_a_newer_release_is_refused_with_a_message(workflow_type):
+def test_local_run_in_a_phase_of_a_newer_release_counts_as_irreversible(workflow_type):
     attributes = TypedSearchAttributes([SearchAttributePair(PHASE, "compacting")])
     run = SimpleNamespace(
         id="replace-etcd.a", workflow_type=workflow_type, typed_search_attributes=attributes
     )
     standing = attend.standing_of(run)
     assert (standing.changes, "compacting" in standing.words) == (Changes.IRREVERSIBLE, True)
-    with pytest.raises(CliError, match="phase compacting: continue it with the newer release") as refused:
-        attend.require_known_phase(run)
-    assert refused.value.code == Exit.REFUSED
 
 
 @pytest.mark.parametrize(
