@@ -161,7 +161,7 @@ class SnapshotActivities(Activities):
         description = _description(input, survivor)
         examine = partial(self._examine, input, source, survivor, path, size)
         why_now = ""
-        if input.may_copy_later and self._tools.has_default_snapshot_dir and not input.required:
+        if self._tools.has_default_snapshot_dir and not input.required:
             pod, survivors = await gather(self._utility_pod(input), self._pods_of_survivors(input))
             why_now = why_pod_is_not_enough(input.target, pod, survivors)
             if not (why_now or is_verified):

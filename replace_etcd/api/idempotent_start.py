@@ -109,8 +109,6 @@ async def worker_warnings(services: Services) -> list[str]:
     try:
         if not await replacements.has_worker(services.client, services.task_queue):
             return [str(replacements.no_worker(services.task_queue))]
-        if not await replacements.waits_have_worker(services.client, services.task_queue):
-            return [replacements.no_worker_for_waits(services.task_queue)]
         if missing := await stalls.missing_attributes(services.client):
             return [str(missing)]
     except RPCError as error:

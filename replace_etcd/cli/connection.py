@@ -202,13 +202,11 @@ def namespace_in(name: str) -> str | None:
 
 
 async def warn_without_worker(client: Client, task_queue: str) -> bool:
-    """Return whether a worker polls the task queue; warn if none does, or if all workers are of an older version."""
+    """Return whether a worker polls the task queue, and warn if none does."""
     polls = await replacements.has_worker(client, task_queue)
     if not polls:
         waits = f"no worker polls the task queue {task_queue} yet; the run waits for one\n"
         print_message([waits, "if none is starting, start one with:\n  ", ours("worker")])
-    elif not await replacements.waits_have_worker(client, task_queue):
-        print_message(replacements.no_worker_for_waits(task_queue))
     return polls
 
 

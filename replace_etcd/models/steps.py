@@ -45,7 +45,7 @@ class Fence(Successor):
     unsettled: list[int] | None = None
     """The generations of this run's earlier steps that returned no result, so that their changes may still take effect.
 
-    None if the workflow is of a release that does not track them.
+    None if they are not known.
     """
 
     @model_validator(mode="before")
@@ -131,8 +131,6 @@ class SnapshotInput(StepInput):
 
     utility_uid: str
     required: bool = False
-    may_copy_later: IfSet[bool] = False
-    """Whether the workflow runs `copy_snapshot` afterwards, so that this step may leave the copy out."""
 
 
 class SnapshotToCopy(Message):

@@ -331,14 +331,6 @@ def no_answer(task_queue: str) -> Failure:
     return Failure(cause=f"no worker of the task queue {task_queue} answers for this run", remedies=[start])
 
 
-def no_worker_for_waits(task_queue: str) -> str:
-    """The message for when `waits_have_worker` is false."""
-    return (
-        f"no worker polls the task queue {waits_of(task_queue)}, so the replacement will stop at its first step that"
-        " waits; start a worker of this version"
-    )
-
-
 def outcome_of(run: WorkflowExecution) -> str | None:
     """Return the outcome of a listed run. A terminated run could set no outcome, and counts as interrupted."""
     is_terminated = run.status in (WorkflowExecutionStatus.TERMINATED, WorkflowExecutionStatus.TIMED_OUT)

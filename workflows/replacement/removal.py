@@ -94,10 +94,7 @@ async def _remove_after_snapshot(run: Run, *, is_retaken: bool) -> MemberRemoved
     """
     run.enter(Phase.SNAPSHOTTING)
     taken = await run.step(
-        Snapshots.take_snapshot,
-        utility_uid=run.utility_pod.uid,
-        required=run.request.require_snapshot,
-        may_copy_later=True,
+        Snapshots.take_snapshot, utility_uid=run.utility_pod.uid, required=run.request.require_snapshot
     )
     if run.target.moves_on_request:
         await run.step(NewVolume.move_leadership)

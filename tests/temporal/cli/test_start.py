@@ -17,7 +17,7 @@ from replace_etcd.models.plan import NOTHING_TO_REPLACE, Check, DrainedPod
 from replace_etcd.models.step_words import doing
 from replace_etcd.models.steps import PreflightResult
 from replace_etcd.temporal import replacements
-from tests.support.clients.terminal import Answer, Terminal, a_worker_without_waits, working
+from tests.support.clients.terminal import Answer, Terminal, working
 from tests.support.scripted.script import PLAN, REFUSING, Script
 from tests.support.waiting import until
 
@@ -208,15 +208,6 @@ async def test_dry_run_is_a_plan(client: Client, script: Script, caller: Caller)
     async with working(client, script):
         answer = await caller.start("--dry-run", "--json")
     assert (answer.code, answer.json["outcome"]) == (0, "planned")
-
-
-async def test_worker_of_an_earlier_version_causes_a_warning(client: Client, caller: Caller) -> None:
-    """An older worker polls only the main task queue, so a step on the queue for waits would never run."""
-    queue = f"old-{caller.user_cluster}"
-    async with a_worker_without_waits(client, queue):
-        answer = await caller.start(REPLACE_ETCD_TASK_QUEUE=queue)
-    assert answer.code == 0
-    assert f"no worker polls the task queue {queue}.waits" in answer.err
 
 
 async def test_interrupting_the_command_does_not_stop_the_replacement(

@@ -46,7 +46,7 @@ transfers = both(
         host="worker",
     ),
 )
-copies_later = both(inputs(may_copy_later=True), tools(has_default_snapshot_dir=True))
+copies_later = tools(has_default_snapshot_dir=True)
 
 CASES = [
     *cases(
@@ -83,8 +83,6 @@ CASES = [
                 copies_later,
                 answers({"SnapshotInPod.finish": (2**20, False)}),
             ],
-            "somebody has named the directory": [inputs(may_copy_later=True)],
-            "an earlier release does not copy later": [tools(has_default_snapshot_dir=True)],
             "it has begun with the Pod": [
                 in_place,
                 our_pod(LEARNER_POD, "uid-utility"),
