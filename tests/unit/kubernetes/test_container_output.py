@@ -330,6 +330,21 @@ async def test_trace_of_a_probe_may_follow_a_body_without_a_line_break(body):
     assert event.message.strip() == f"Readiness probe failed: {body}"
 
 
+@pytest.mark.parametrize(
+    "error",
+    [
+        'Get "http://10.0.0.2:2379/health?exclude=NOSPACE&serializable=true": dial tcp 10.0.0.2:2379: i/o timeout',
+        "read tcp 10.0.0.1:35722->10.0.0.2:2379: read: connection reset by peer",
+        "http://127.0.0.1:2379 is unhealthy: failed to commit proposal: Active Alarm(s): NOSPACE",
+        "HTTP probe failed with statuscode: 503",
+    ],
+)
+async def test_usual_error_of_a_probe_stays_whole(error):
+    async with api_server(pod(), event=f"Readiness probe failed: {error}") as cluster:
+        (event,) = await cluster.find(EVENT, "shop")
+    assert event.message == f"Readiness probe failed: {error}"
+
+
 def test_error_of_a_command_has_no_trace_and_no_password():
     stderr = f"+ etcdctl --user 'a\n{SECRET}'\nError: cannot reach https://root:{SECRET}@a\n"
     result = command_result("sh", bytearray(stderr.encode()), bytearray(b'{"status": "Success"}'))
