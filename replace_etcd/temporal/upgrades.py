@@ -18,6 +18,7 @@ from temporalio.client import (
     WorkflowHistoryEventFilterType,
 )
 from temporalio.exceptions import TerminatedError
+from temporalio.service import RPCError, RPCStatusCode
 
 from replace_etcd.models import kinds
 from replace_etcd.models.workflow_format import UPGRADE
@@ -72,7 +73,12 @@ async def decrypted_history(client: Client, workflow_id: str, run_id: str) -> Wo
 
 async def is_continued(client: Client, run: WorkflowExecution) -> bool:
     """Whether an upgrade has terminated this run, so that another run continues it."""
-    return run.status is WorkflowExecutionStatus.TERMINATED and is_upgrade(await _end_of(client, run))
+    try:
+        return run.status is WorkflowExecutionStatus.TERMINATED and is_upgrade(await _end_of(client, run))
+    except RPCError as error:
+        if error.status is not RPCStatusCode.NOT_FOUND:  # the list still has a run that was deleted
+            raise
+        return False
 
 
 async def _end_of(client: Client, run: WorkflowExecution) -> HistoryEvent:

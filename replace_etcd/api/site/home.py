@@ -34,6 +34,7 @@ from replace_etcd.runs.answers import APPROVAL, question_of
 from replace_etcd.runs.view import title_of
 from replace_etcd.temporal import replacements, search_attributes
 from replace_etcd.temporal.unwritten_events import UNWRITTEN, has_unwritten_events
+from replace_etcd.temporal.upgrades import audited_as
 
 MOST_QUERIES = 20
 MOST_ENDED = 500
@@ -122,7 +123,7 @@ async def _note_unwritten_events(runs: Runs, served: list[Services]) -> None:
 async def _add_running(runs: Runs, services: Services) -> None:
     """Add the runs of one admin cluster that wait for an answer, or for a worker."""
     running = await open_runs.running_in(services)
-    runs.running |= {run.run_id: open_runs.state_of(run) for run in running}
+    runs.running |= {await audited_as(services.client, run): open_runs.state_of(run) for run in running}
     if running and not await replacements.has_worker(services.client, services.task_queue):
         why = str(replacements.no_worker(services.task_queue))
         runs.needs += [

@@ -29,7 +29,7 @@ from replace_etcd.runs.answers import user_cluster_of, who_and_why
 from replace_etcd.runs.view import FoundRun, read_run
 from replace_etcd.temporal import any_id, replacements, service
 from replace_etcd.temporal.search_attributes import PHASE
-from replace_etcd.temporal.upgrades import audited_as
+from replace_etcd.temporal.upgrades import original_run_id
 from replace_etcd.temporal.worker_queries import NoAnswer, ask_worker
 
 Name = Annotated[str, options.run_name(completion.user_clusters)]
@@ -90,7 +90,8 @@ async def status(*, name: Name, verbose: Verbose = False, as_json: options.AsJso
         has_ended = described.status is not WorkflowExecutionStatus.RUNNING
         if session and has_ended and await _show_run_elsewhere(client, name, as_json=as_json, is_known=True):
             return Exit.OK
-        found = FoundRun(described.id, await audited_as(client, described), described, None)
+        run_id = await original_run_id(client, described.id, described.run_id)
+        found = FoundRun(described.id, run_id, described, None)
         # A worker that answered a query of a suspended run would also advance that run.
         suspension, has_worker = "", False
         if session and attend.is_suspended(session, described):

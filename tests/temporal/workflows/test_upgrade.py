@@ -2,6 +2,7 @@
 
 import asyncio
 import shlex
+import uuid
 from datetime import timedelta
 from types import SimpleNamespace
 
@@ -264,6 +265,13 @@ async def test_an_approved_run_continues_and_is_one_run_everywhere(team, step):
     assert [event.kind for event in details.events].count("approved") == 1
     assert "an upgrade of replace-etcd continued the run" in summary_of(details).requested[-1]
     assert (await team.audit.ask(lambda store: store.verify())).problems == []
+
+
+async def test_a_list_with_a_deleted_run_is_still_shown(team):
+    deleted = SimpleNamespace(
+        id="deleted", run_id=str(uuid.uuid4()), status=WorkflowExecutionStatus.TERMINATED
+    )
+    assert await upgrades.without_continued(team.client, [deleted]) == [deleted]
 
 
 async def test_the_janitor_calls_an_upgraded_run_interrupted_only_if_somebody_terminates_it(
