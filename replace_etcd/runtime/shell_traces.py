@@ -71,9 +71,9 @@ def _traces(lines: dict[int, str], script: str) -> set[int]:
     texts = set(lines.values())
     echoes = [found for line in texts if (found := _ECHO.fullmatch(line)) and found[2] in texts]
     prefixes = {*map("".join, _PS4.findall(script)), *(echo[1] for echo in echoes)}
-    found = _lines_with_prefix(lines, "|".join({_USUAL_PREFIX, *map(_pattern_of, prefixes)}))
+    prefixed = _lines_with_prefix(lines, "|".join({_USUAL_PREFIX, *map(_pattern_of, prefixes)}))
     messages = {echo[2] for echo in echoes} | set(re.findall(r"""\becho ['"](.+?)['"]""", script))
-    return {i for i in found if lines[i] not in messages}
+    return {i for i in prefixed if lines[i] not in messages}
 
 
 def _pattern_of(prefix: str) -> str:
