@@ -206,7 +206,7 @@ async def _close(tools: Toolbox, input: ClosingInput | ReasonInput, outcome: Out
 async def _find_or_take_over(tools: Toolbox, input: FencedInput, wanted: Record) -> str:
     config_map, record = await _read(tools, input)
     ownership.must_not_be_taken_by_hand(record)
-    if record.belongs_to(*wanted.chain):
+    if record.belongs_to(wanted.temporal_namespace, wanted.workflow_id, wanted.first_run_id):
         return f"the record belongs to this {wanted.kind.noun} already"
     if record.first_run_id not in input.fence.previous_run_ids:
         raise LockLost(

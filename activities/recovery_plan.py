@@ -62,6 +62,7 @@ from replace_etcd.models.recovery_steps import (
 from replace_etcd.models.repair import Repair
 from replace_etcd.models.steps import PreflightResult
 from replace_etcd.observation.lookup import find_stateful_set
+from replace_etcd.observation.namespace import state_of_owner
 from replace_etcd.observation.observe import BRIEFLY, observe, read_objects, with_every_key_compared
 from replace_etcd.observation.replica import with_unused_volumes
 from replace_etcd.observation.value import Observation
@@ -239,12 +240,7 @@ class RecoveryPlanActivities:
         return len((await with_unused_volumes(self._tools.cluster, objects)).former)
 
     async def _state_of(self, record: Record) -> Chain:
-        """Return the state of the record's run. A run with our workflow ID is closed: only one can be open."""
-        here, info = self._tools.temporal, activity.info()
-        is_earlier_run = record.belongs_to(
-            here.cluster_id, here.namespace, info.workflow_id or "", record.first_run_id
-        )
-        return Chain.CLOSED if record.outcome or is_earlier_run else await self._tools.runs.state_of(record)
+        return await state_of_owner(self._tools, record, activity.info().workflow_id or "")
 
     async def check_unfinished(self, request: RecoveryRequest) -> Judged[Plan | None]:
         """Check the record of another recovery; return its plan if this run continues that recovery."""

@@ -26,13 +26,6 @@ BY_HAND = "what-to-do-by-hand.txt"
 # A person who continues with kubectl writes their name under this key. No attempt of any run changes anything after
 # that.
 TAKEN_BY_HAND = "taken-over-by-hand"
-# If the worker's token may not read the Temporal cluster's id, the record has the namespace's id, with this prefix.
-NAMESPACE_ID = "namespace "
-
-
-def may_be_same_temporal(one: str, other: str) -> bool:
-    """Whether two ids may identify the same Temporal cluster: they are equal, or only one is a namespace's id."""
-    return one == other or one.startswith(NAMESPACE_ID) != other.startswith(NAMESPACE_ID)
 
 
 class StopEffect(StrEnum):
@@ -109,11 +102,6 @@ class Record(Successor, WithReasons):
     """The person who has taken over. Stored under the ConfigMap key `TAKEN_BY_HAND`, not in the JSON."""
 
     @property
-    def chain(self) -> tuple[str, str, str, str]:
-        """The identity of the workflow across resets: Temporal cluster, namespace, workflow id and first run id."""
-        return (self.temporal_cluster_id, self.temporal_namespace, self.workflow_id, self.first_run_id)
-
-    @property
     def lease(self) -> timedelta:
         """How long after its last write the holder may send changes. Both times are from the same clock."""
         return max(timedelta(), self.until - self.updated_at)
@@ -133,11 +121,10 @@ class Record(Successor, WithReasons):
         """The kind of the run that has created the record."""
         return kinds.of_action(self.action)
 
-    def belongs_to(self, temporal: str, namespace: str, workflow_id: str, first_run_id: str) -> bool:
-        """Whether the record belongs to this workflow, even if the worker's Temporal token has changed meanwhile."""
+    def belongs_to(self, namespace: str, workflow_id: str, first_run_id: str) -> bool:
+        """Whether the record belongs to this workflow. A run's ID is random, and stays the same after a failover."""
         known = (self.temporal_namespace, self.workflow_id, self.first_run_id)
-        same = may_be_same_temporal(self.temporal_cluster_id, temporal)
-        return same and known == (namespace, workflow_id, first_run_id)
+        return known == (namespace, workflow_id, first_run_id)
 
     def to_data(self) -> dict[str, str]:
         """Return the ConfigMap's data: the JSON, the instructions, and the name of a person who has taken over."""

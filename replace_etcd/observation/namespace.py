@@ -59,17 +59,24 @@ async def record_in(tools: Toolbox, namespace: str) -> Record | None:
 
 
 async def observe_record(tools: Toolbox, namespace: str, workflow_id: str) -> tuple[Record, Chain] | None:
-    """Return the record, and whether the workflow run that owns the record is still open.
-
-    Temporal allows only one open run per workflow ID, so a record with the caller's `workflow_id` belongs to the
-    caller's run or to a closed run. A record with an outcome always belongs to a closed run.
-    """
+    """Return the record, and whether the workflow run that owns the record is still open."""
     if (record := await record_in(tools, namespace)) is None:
         return None
+    return record, await state_of_owner(tools, record, workflow_id)
+
+
+async def state_of_owner(tools: Toolbox, record: Record, workflow_id: str) -> Chain:
+    """Return the state of the record's run, for a caller with this `workflow_id`.
+
+    Temporal allows only one open run per workflow ID, so a record with the caller's ID belongs to the caller's run or
+    to a closed run. After a failover the cluster has another id, but knows the record's run.
+    """
     ours = tools.temporal
-    here = (record.temporal_cluster_id, record.temporal_namespace) == (ours.cluster_id, ours.namespace)
-    is_closed = record.outcome is not None or (here and record.workflow_id == workflow_id)
-    return record, Chain.CLOSED if is_closed else await tools.runs.state_of(record)
+    has_our_id = (record.temporal_namespace, record.workflow_id) == (ours.namespace, workflow_id)
+    if record.outcome is not None or (has_our_id and record.temporal_cluster_id == ours.cluster_id):
+        return Chain.CLOSED
+    state = await tools.runs.state_of(record)
+    return Chain.CLOSED if has_our_id and state is not Chain.UNKNOWN else state
 
 
 async def read_pods(tools: Toolbox, stateful_set: StatefulSet) -> dict[str, Pod]:

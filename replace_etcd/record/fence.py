@@ -306,9 +306,7 @@ class Attempt:
 
     def _must_be_of_this_workflow(self, record: Record) -> None:
         identity, fence = self._tools.temporal, self._input.fence
-        if not record.belongs_to(
-            identity.cluster_id, identity.namespace, fence.workflow_id, fence.first_run_id
-        ):
+        if not record.belongs_to(identity.namespace, fence.workflow_id, fence.first_run_id):
             raise LockLost(f"the record belongs to {record.workflow_id} (first run {record.first_run_id})")
 
     async def _read_or_create(self) -> tuple[ConfigMap, Record]:

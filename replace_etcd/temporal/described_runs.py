@@ -16,7 +16,7 @@ from temporalio.service import RPCError, RPCStatusCode
 from replace_etcd.models import kinds
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.janitor import ID_PREFIX, RestoreResult
-from replace_etcd.models.record import Record, may_be_same_temporal
+from replace_etcd.models.record import Record
 from replace_etcd.models.reset import ResetExamined
 from replace_etcd.models.result import Outcome
 from replace_etcd.temporal import any_id, replacements, upgrades
@@ -49,8 +49,6 @@ class TemporalRuns:
 
     async def state_of(self, record: Record) -> Chain:
         """The state of the run that a record names; `UNKNOWN` if Temporal does not describe the newest run."""
-        if not may_be_same_temporal(record.temporal_cluster_id, self._cluster_id):
-            return Chain.UNKNOWN
         try:
             return await self._state_of(record)
         except RPCError:

@@ -26,7 +26,6 @@ from temporalio.service import RPCError, RPCStatusCode
 
 from replace_etcd.models.janitor import WORKFLOW_TYPE
 from replace_etcd.models.plan import Check, Verdict
-from replace_etcd.models.record import NAMESPACE_ID
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.runtime.text_file import TooLarge, check_size
 from replace_etcd.temporal import requirements
@@ -109,8 +108,8 @@ def encryption_keys() -> KeyFile | None:
 async def cluster_id(client: Client) -> str:
     """The id of the Temporal cluster that a record belongs to, since two clusters can have the same workflow ids.
 
-    A token that is limited to one namespace may not read the cluster's id. The namespace's id is used instead, since
-    each cluster gives its namespaces their own ids. Workers with either kind of token may read each other's records.
+    A token that is limited to one namespace may not read the cluster's id. The namespace's id is used instead. Ids
+    that differ prove nothing, since a namespace can fail over to another cluster. Only the run's own id then tells.
     """
     service = client.workflow_service
     try:
@@ -124,7 +123,7 @@ async def cluster_id(client: Client) -> str:
         raise NotReady(
             f"cannot read the id of the Temporal cluster: {error.message}; start again when it answers"
         ) from error
-    return f"{NAMESPACE_ID}{described.namespace_info.id}"
+    return f"namespace {described.namespace_info.id}"
 
 
 async def prepare_namespace(client: Client) -> list[Check]:

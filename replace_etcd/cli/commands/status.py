@@ -24,10 +24,11 @@ from replace_etcd.cli.same_cluster import WORKER_SECONDS_TO_READ
 from replace_etcd.models.discovery import Discovery, DiscoveryRequest, UnfinishedRun
 from replace_etcd.models.errors import ReplacementError
 from replace_etcd.models.phase import Phase
-from replace_etcd.models.record import Record, may_be_same_temporal
+from replace_etcd.models.record import Record
 from replace_etcd.runs.answers import user_cluster_of, who_and_why
 from replace_etcd.runs.view import FoundRun, read_run
 from replace_etcd.temporal import any_id, replacements, service
+from replace_etcd.temporal.runs import Chain
 from replace_etcd.temporal.search_attributes import PHASE
 from replace_etcd.temporal.upgrades import original_run_id
 from replace_etcd.temporal.worker_queries import NoAnswer, ask_worker
@@ -173,7 +174,10 @@ async def _read_by_worker(client: Client, namespace: str) -> UnfinishedRun | Non
 
 
 async def _has_run(client: Client, record: Record) -> bool:
-    return may_be_same_temporal(await service.cluster_id(client), record.temporal_cluster_id)
+    ours = await service.cluster_id(client)
+    if ours == record.temporal_cluster_id:
+        return True
+    return await service.TemporalRuns(client, ours).state_of(record) is not Chain.UNKNOWN
 
 
 def _audited(url: str, run_id: str) -> ReplacementDetails | None:

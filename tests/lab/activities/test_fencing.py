@@ -401,15 +401,19 @@ async def test_the_same_workflow_id_on_another_temporal_is_another_replacement(
 ) -> None:
     await harness.claim()
     elsewhere = Toolbox(harness.cluster, SETTINGS, TemporalIdentity("temporal-2", "default"), harness.runs)
+    step = harness.input(StepInput)
+    other = step.fence.model_copy(update={"first_run_id": "of-temporal-2", "run_id": "of-temporal-2"})
     with pytest.raises(LockLost):
-        await harness.run(NodeActivities(elsewhere).cordon_node, harness.input(StepInput))
+        await harness.run(NodeActivities(elsewhere).cordon_node, step.model_copy(update={"fence": other}))
     assert not await is_cordoned(harness)
 
 
-async def test_a_replacement_goes_on_where_the_workers_token_may_read_less(harness: ActivityHarness) -> None:
-    """Such a token can read only the namespace's id, not the cluster's."""
+@pytest.mark.parametrize("identity", ["namespace 7f3a", "temporal-2"], ids=["narrower token", "failover"])
+async def test_a_replacement_goes_on_where_temporal_has_another_id(
+    harness: ActivityHarness, identity: str
+) -> None:
     await harness.claim()
-    narrow = Toolbox(harness.cluster, SETTINGS, TemporalIdentity("namespace 7f3a", "default"), harness.runs)
+    narrow = Toolbox(harness.cluster, SETTINGS, TemporalIdentity(identity, "default"), harness.runs)
     await harness.run(RecordActivities(narrow).claim_replacement_record, harness.input(StepInput))
     await harness.run(NodeActivities(narrow).cordon_node, harness.input(StepInput))
     assert await is_cordoned(harness)

@@ -2,6 +2,7 @@
 
 import asyncio
 import uuid
+from uuid import uuid4
 
 import pytest
 from temporalio.api.enums.v1 import EventType
@@ -11,6 +12,9 @@ from temporalio.exceptions import CancelledError
 from lab.temporal_server import running_temporal
 from replace_etcd.models.janitor import RestoreResult
 from replace_etcd.models.result import Outcome
+from replace_etcd.observation.namespace import state_of_owner
+from replace_etcd.settings import Settings
+from replace_etcd.steps.toolbox import TemporalIdentity, Toolbox
 from replace_etcd.temporal.runs import Chain
 from replace_etcd.temporal.service import TemporalRuns, cluster_id
 from tests.support.temporal.resets import FIRST_TASK, reset_to
@@ -160,9 +164,21 @@ async def test_record_of_another_temporal_cluster_is_not_looked_up(
         assert identity != temporal.identity
         runs = TemporalRuns(elsewhere, identity)
         assert await runs.state_of(temporal.record(run)) is Chain.UNKNOWN
-        assert (
-            await temporal.runs.state_of(temporal.record(run, temporal_cluster_id=identity)) is Chain.UNKNOWN
-        )
+
+
+async def test_run_is_found_after_a_failover(temporal: Temporal) -> None:
+    """Each cluster of a replicated namespace has an id of its own, and all have the same runs."""
+    run = await temporal.start()
+    record = temporal.record(run, temporal_cluster_id="the cluster that has failed")
+    tools = Toolbox(
+        None, Settings(), TemporalIdentity(temporal.identity, temporal.client.namespace), temporal.runs
+    )
+    assert await state_of_owner(tools, record, "a plan") is Chain.RUNNING
+    assert (
+        await state_of_owner(tools, record, run.id) is Chain.CLOSED
+    )  # the run may resume from its own record
+    elsewhere = record.model_copy(update={"first_run_id": str(uuid4()), "run_id": str(uuid4())})
+    assert await state_of_owner(tools, elsewhere, run.id) is Chain.UNKNOWN
 
 
 async def test_state_is_unknown_while_the_server_is_down(tmp_path_factory: pytest.TempPathFactory) -> None:
