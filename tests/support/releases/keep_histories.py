@@ -1,7 +1,7 @@
-"""Chooses among recorded histories: `python -m tests.support.releases.keep_histories VERSION FOLDER`.
+"""Chooses among the recorded histories of a release: `python -m tests.support.releases.keep_histories VERSION FOLDER`.
 
-Each replay costs time in every test run, so a history is kept only if it adds something: a feature that this release
-has no example of yet, or two successive events that no history of any release has.
+Each history costs time in every test run, so it is kept only if it adds something: a feature, or two successive events,
+of which the archive has no example yet.
 """
 
 import io
@@ -10,10 +10,11 @@ import tarfile
 from itertools import pairwise
 from pathlib import Path
 
-from tests.support.releases.kept import HISTORIES, RELEASES, attributes, features, histories_of, history
+from tests.support.releases.kept import HISTORIES, attributes, features, history
 
 FROM_THE_LAB = "lab_"
-WITH_A_LOWER_LIMIT = "replica_is_refused_if_the_state_has_no_room"
+IN_THE_BACKGROUND = ("append_audit_events", "send_notification")
+"""Their place in a history differs from one recording to the next."""
 
 
 def pairs(history):
@@ -27,6 +28,8 @@ def pairs(history):
         if kind == "activity_task_scheduled":
             activities[event.event_id] = attributes.activity_type.name
         detail = activities.get(getattr(attributes, "scheduled_event_id", event.event_id), "")
+        if detail in IN_THE_BACKGROUND or kind.startswith("upsert_"):
+            continue
         if kind == "workflow_execution_update_accepted":
             detail = attributes.accepted_request.input.name
         if kind == "marker_recorded":
@@ -41,7 +44,7 @@ def pairs(history):
 def what_it_shows(name, content):
     """Each replacement and recovery in the lab counts, since its target has other optional fields."""
     recorded = history(name, content)
-    if attributes(recorded, "workflow_execution_continued_as_new") or name.startswith(WITH_A_LOWER_LIMIT):
+    if attributes(recorded, "workflow_execution_continued_as_new"):
         return set()  # its test has lowered a limit; the history that follows a continuation does replay
     shown = features(recorded)
     if name.startswith(FROM_THE_LAB) and shown & {"activity remove_member", "activity plan_recovery"}:
@@ -49,21 +52,22 @@ def what_it_shows(name, content):
     return shown | pairs(recorded)
 
 
-def main(version, folder):
-    """Always take the history that adds the most, until none adds anything; real activities go before scripted ones."""
-    earlier = [each for release in RELEASES if release != version for each in histories_of(release).values()]
-    known = set().union(*map(pairs, earlier))
-    left = {
-        path: what_it_shows(path.stem, path.read_bytes()) - known for path in sorted(Path(folder).iterdir())
-    }
-    with tarfile.open(HISTORIES / f"{version}.tar.xz", "x:xz") as archive:
+def keep(folder, file):
+    """Always take the history that adds the most, until none adds anything. Return how many are kept.
+
+    Real activities go before scripted activities.
+    """
+    left = {path: what_it_shows(path.stem, path.read_bytes()) for path in sorted(folder.iterdir())}
+    with tarfile.open(file, "x:xz") as archive:
         while left := {path: new for path, new in left.items() if new}:
             best = max(left, key=lambda path: (path.name.startswith(FROM_THE_LAB), len(left[path])))
             member = tarfile.TarInfo(f"{len(archive.getmembers()):03}_{best.stem}")
             member.size = best.stat().st_size
             archive.addfile(member, io.BytesIO(best.read_bytes()))
             left = {path: new - left[best] for path, new in left.items()}
+        return len(archive.getmembers())
 
 
 if __name__ == "__main__":
-    main(*sys.argv[1:])
+    version, folder = sys.argv[1:]
+    keep(Path(folder), HISTORIES / f"{version}.tar.xz")

@@ -35,7 +35,12 @@ def releases_with(folder):
 
 def histories_of(release):
     """Its histories, by name."""
-    with tarfile.open(HISTORIES / f"{release}.tar.xz") as archive:
+    return histories_in(HISTORIES / f"{release}.tar.xz")
+
+
+def histories_in(file):
+    """The histories of an archive, by name."""
+    with tarfile.open(file) as archive:
         return {member.name: history(member.name, archive.extractfile(member).read()) for member in archive}
 
 
@@ -51,53 +56,32 @@ def attributes(history, kind):
     return [getattr(event, name) for event in history.events if event.HasField(name)]
 
 
-def patch_ids(history):
-    """The ids of `workflow.patched` and `workflow.deprecate_patch` that the run has passed."""
-    markers = (each for each in attributes(history, "marker_recorded") if each.marker_name == "core_patch")
-    return {json.loads(marker.details["patch-data"].payloads[0].data)["id"] for marker in markers}
+def markers(history):
+    """The IDs of `workflow.patched` that the run has written."""
+    found = (each for each in attributes(history, "marker_recorded") if each.marker_name == "core_patch")
+    return {json.loads(marker.details["patch-data"].payloads[0].data)["id"] for marker in found}
 
 
 def features(history):
-    """What a history is an example of: its type and end, activities, patch ids, encodings, and what its plan has."""
+    """What a history is an example of: its type and end, activities, markers, encodings, and procedure."""
     (started,) = attributes(history, "workflow_execution_started")
     scheduled = attributes(history, "activity_task_scheduled")
     return {
         f"{started.workflow_type.name} {_end_of(history)}",
-        *(f"RecoverEtcd {action} {_end_of(history)}" for action in _actions_of(started, scheduled)),
-        *_features_of_plan(history),
+        *_procedure_of(history),
         *(["continued"] if started.continued_execution_run_id else []),
         *(f"activity {each.activity_type.name}" for each in scheduled),
-        *(f"{started.workflow_type.name} patch {each}" for each in patch_ids(history)),
+        *(f"{started.workflow_type.name} marker {each}" for each in markers(history)),
         *(payload.metadata["encoding"].decode() for each in scheduled for payload in each.input.payloads),
     }
 
 
-def _features_of_plan(history):
-    """The approval policy, the healers, the stored procedure that was carried out, and advice in parts."""
+def _procedure_of(history):
+    """The procedure that a recovery has carried out."""
     result = result_of(history) or {}
-    plan = result.get("plan") or {}
-    recovery = plan.get("recovery") or {}
-    (started,) = attributes(history, "workflow_execution_started")
-    names = ("needs_approval", "needs_verified_approval", "healers")
-    found = [name for name in names if plan.get(name) or recovery.get(name)]
-    if "procedure" in recovery and result["outcome"] == "recovered":
-        found.append(f"procedure {recovery['procedure']}")
-    if '"typed_advice": {' in json.dumps(result):
-        found.append("advice in parts")
-    return [f"{started.workflow_type.name} {name}" for name in found]
-
-
-def _actions_of(started, scheduled):
-    """What a recovery was asked to do, or `addition` if it found that members had only left."""
-    if started.workflow_type.name != "RecoverEtcd" or not scheduled:
+    if result.get("outcome") != "recovered":
         return []
-    request, names = (
-        json.loads(started.input.payloads[0].data),
-        {each.activity_type.name for each in scheduled},
-    )
-    if "examine_departed_data" in names and "examine_data" not in names:
-        return ["addition"]
-    return ["from_snapshot" if request.get("from_snapshot") else request.get("action", "restore")]
+    return [f"RecoverEtcd procedure {result['plan']['recovery']['procedure']}"]
 
 
 def result_of(history):
