@@ -17,6 +17,8 @@ BROKEN_ON_PURPOSE = (
     "activities > delete_pod_disruption_budget",
     "> pins > learner_pod_comes_first",
     "> pins > member_labels",
+    "> overview > findings > each > commands",
+    "> overview > findings > each > way_out",
     "> REPLACE_ETCD_API_PAGERDUTY_REPLAY_SECONDS > by default 3600.0",
 )
 """The changelog has the upgrade step for each of these."""

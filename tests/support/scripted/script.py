@@ -109,7 +109,7 @@ class Script:
         self.errors: dict[str, ApplicationError] = {}
         self.always: dict[str, ApplicationError] = {}
         self.waits: dict[str, asyncio.Event] = {}
-        self.says: dict[str, str] = {}
+        self.says: dict[str, tuple[object, ...]] = {}
         self.requests_cancellation_of: WorkflowHandle[Any, Any] | None = None
         self.begun: dict[str, asyncio.Event] = {}
         self.answers: dict[str, StepResult] = {
@@ -133,9 +133,9 @@ class Script:
         """Make an activity fail once with a non-retryable error; a later call as a compensation succeeds."""
         self.errors[name] = ApplicationError(f"{name} went wrong", type=kind, non_retryable=True)
 
-    def block(self, name: str, *, saying: str = "") -> asyncio.Event:
+    def block(self, name: str, *, saying: str | tuple[object, ...] = "") -> asyncio.Event:
         """Block an activity until `release`; return an event that is set when the activity has started."""
-        self.says[name] = saying
+        self.says[name] = (saying,) if isinstance(saying, str) else saying
         self.waits[name] = asyncio.Event()
         self.begun[name] = asyncio.Event()
         return self.begun[name]
@@ -188,7 +188,7 @@ class Script:
         """Wait like a real activity, which learns of a cancellation through its heartbeats."""
         released = self.waits[name]
         while not released.is_set():
-            activity.heartbeat(self.says[name])
+            activity.heartbeat(*self.says[name])
             try:
                 await asyncio.wait_for(released.wait(), 0.05)
             except TimeoutError:

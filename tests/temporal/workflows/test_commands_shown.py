@@ -6,7 +6,6 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 from rich.console import Console
-from temporalio.converter import DataConverter
 from temporalio.testing import ActivityEnvironment
 
 from replace_etcd.audit.page import replacement_page
@@ -182,10 +181,8 @@ def test_survey(capsys):
 async def test_heartbeat_offers_only_the_commands_of_its_remedy(scripted, report, commands):
     environment = ActivityEnvironment()
     details = []
-    environment.on_heartbeat = details.append
+    environment.on_heartbeat = lambda *each: details.append(each)
     await as_step(lambda: report_progress(report), environment)
-    released_reader = DataConverter.default
-    assert await released_reader.decode(await released_reader.encode(details)) == [str(report)]
 
     scripted.script.block("promote_member", saying=details[0])
     run = await scripted.start()

@@ -88,3 +88,6 @@ def test_remedy_keeps_its_commands_and_its_words_for_a_hold():
 def test_advice_that_loses_writes_is_not_shown():
     remedies = [{"sentence": "restart the clients"}, {"sentence": f"{WITHDRAWN}, or to compare the two"}]
     assert [*map(str, stored.read(Situation, {"remedy": remedies}).remedy)] == ["restart the clients"]
+    left = [f"the data stays; {WITHDRAWN}: replace-etcd recover"]
+    result = stored.read(ReplacementResult, {"outcome": "replaced", "user_cluster": "a", "left": left})
+    assert result.left == ["the data stays"]

@@ -12,6 +12,7 @@ from replace_etcd.models.failed_replicas import (
     RunningReplacements,
     Stage,
 )
+from replace_etcd.models.failure import Failure
 from replace_etcd.models.notice import WaitReason
 from replace_etcd.models.request import Approval, SignedReason
 from replace_etcd.models.reset import ResetExamined
@@ -135,7 +136,9 @@ CASES = cases(
             )
         ],
         "all need a restore": [
-            results(survey_etcd=surveyed("a", replacement=Replacement.RESTORE, failure=None, why="no quorum"))
+            results(
+                survey_etcd=surveyed("a", replacement=Replacement.RESTORE, failure=Failure(cause="no quorum"))
+            )
         ],
         "a plan refuses": [results(preflight=InTurn(REFUSES, preflight))],
         "a plan refuses a member that serves again": [
