@@ -43,7 +43,7 @@ async def beginning_of(client: Client, workflow_id: str, run_id: str) -> list[Hi
 def upgraded_from(events: Sequence[HistoryEvent], run_id: str) -> list[str]:
     """Return the runs that the run with these first events continues through upgrades, the oldest first."""
     tasks = (event.workflow_task_failed_event_attributes for event in events)
-    bases = {task.new_run_id: task.base_run_id for task in tasks if task.failure.message == UPGRADE}
+    bases = {task.new_run_id: task.base_run_id for task in tasks if _says_upgrade(task.failure.message)}
     earlier: list[str] = []
     while run_id := bases.pop(run_id, ""):
         earlier.insert(0, run_id)
@@ -90,7 +90,12 @@ async def _end_of(client: Client, run: WorkflowExecution) -> HistoryEvent:
 
 def is_upgrade(end: HistoryEvent) -> bool:
     """Whether the last event of a run is its termination by an upgrade."""
-    return end.workflow_execution_terminated_event_attributes.reason == UPGRADE
+    return _says_upgrade(end.workflow_execution_terminated_event_attributes.reason)
+
+
+def _says_upgrade(reason: str) -> bool:
+    """Temporal's CLI puts the user's name before the reason of a reset."""
+    return reason.endswith(UPGRADE)
 
 
 async def last_of_chain(client: Client, run: WorkflowExecutionDescription) -> WorkflowExecutionDescription:
@@ -144,7 +149,7 @@ class FollowingHandle(WorkflowHandle[Any, Any]):
             try:
                 return await super().result(**options)
             except WorkflowFailureError as error:
-                if not (isinstance(error.cause, TerminatedError) and error.cause.message == UPGRADE):
+                if not (isinstance(error.cause, TerminatedError) and _says_upgrade(error.cause.message)):
                     raise
                 if not await self._move_on():
                     raise
