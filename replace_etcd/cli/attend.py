@@ -94,7 +94,7 @@ async def require_own_format(client: Client, run: Run) -> None:
     """Refuse to answer the question of another release: after the upgrade, the run plans again before it asks."""
     begun = await other_formats.open_run(client, run.id, run.run_id)
     if begun and begun.format < FORMAT:
-        why = f"an older release has begun {run.id}, so the run has to continue before it takes an answer\n"
+        why = f"{run.id} began before the upgrade, so the run has to continue before it takes an answer\n"
         raise CliError([why, *how_to_go_on(run)], Exit.REFUSED)
 
 
@@ -179,7 +179,7 @@ class Attendant:
 
     async def attend(self, first: Callable[[], Awaitable[None]] | None = None) -> replacements.Ending:
         """Return how the run has ended; raise `CliError` if it is left suspended. No step runs before `first` ends."""
-        # The lock of the task queue proves that no older worker polls.
+        # The lock of the task queue proves that no worker of another format polls.
         if left := await other_formats.OtherFormats(self._client, self._run.task_queue).upgrade():
             raise CliError(left[0], Exit.REFUSED)
         with self._catching_signals():

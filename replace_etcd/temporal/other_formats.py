@@ -1,7 +1,7 @@
 """Finds the workers and the open runs of another format, and upgrades the runs of an older format.
 
 Workers of two formats must not share a task queue. Each would run the other's steps, whose inputs it may misread, and
-the older worker could begin the run that an upgrade has just reset. So a worker states its format in its identity,
+the outdated worker could begin the run that an upgrade has just reset. So a worker states its format in its identity,
 waits for the others to stop, and resets a run only while no other polls.
 """
 
@@ -60,10 +60,10 @@ class OpenRun:
             *("--workflow-id", self.workflow_id, "--run-id", self.run_id, "--event-id", str(self.first_task)),
             *("--reapply-exclude", "All", "--reason", UPGRADE),
         )
-        remedy = Remedy.of("stop every older worker").then(
+        remedy = Remedy.of("stop every worker that is not upgraded").then(
             "if the run has not continued two minutes later, reset it", reset
         )
-        return Failure(cause=f"an older release has begun {self.workflow_id}", remedies=[remedy])
+        return Failure(cause=f"{self.workflow_id} began before the upgrade", remedies=[remedy])
 
 
 async def open_run(client: Client, workflow_id: str, run_id: str) -> OpenRun | None:
@@ -123,7 +123,7 @@ class OtherFormats:
             await asyncio.sleep(WAIT_SECONDS)
 
     async def keep_upgrading(self) -> NoReturn:
-        """Search again and again, because an older worker may return and begin a run."""
+        """Search again and again, because a worker of an older format may return and begin a run."""
         while True:
             await asyncio.sleep(SEARCH_SECONDS)
             await self.upgrade_once()
@@ -138,7 +138,7 @@ class OtherFormats:
         self._report(left)
 
     async def upgrade(self) -> list[Failure]:
-        """Reset each open run of an older format; return why the others stay. No older worker may be polling."""
+        """Reset each open run of an older format; return why the others stay. No worker of theirs may poll."""
         left = []
         for run in await self.runs():
             if run.format > FORMAT:
@@ -188,7 +188,7 @@ class OtherFormats:
             request, timeout=requirements.TIMEOUT
         )
         structlog.get_logger().info(
-            "an older release's run continues", workflow_id=run.workflow_id, run_id=reset.run_id
+            "a run from before the upgrade continues", workflow_id=run.workflow_id, run_id=reset.run_id
         )
 
     async def _is_open(self, workflow_id: str, run_id: str) -> bool:

@@ -231,7 +231,7 @@ async def test_new_workers_finish_what_old_ones_began(released, shapes, fields, 
                 )
         finally:
             await asyncio.gather(*(running.stop() for running in (old, old_api, *new, new_api)))
-        assert sum(each.log.read_text().count("an older release's run continues") for each in new) == 1
+        assert sum(each.log.read_text().count("a run from before the upgrade continues") for each in new) == 1
         assert [run["outcome"] for run in json.loads((await product.run_cli("list", "--json"))[1])] == [
             "replaced"
         ]
@@ -348,7 +348,7 @@ async def test_a_suspended_local_run_is_continued_or_rolled_back(source, words, 
         await is_about_to_remove
         await ann.kills(begun)
         backend.proxy.rules.clear()
-        assert "an older release has begun" in (await ann.runs("approve", *where, code=3)).text
+        assert "began before the upgrade" in (await ann.runs("approve", *where, code=3)).text
         await ann.runs(*words, *where, code=code)
         (run,) = json.loads((await ann.runs("audit", "list", *where, "--json")).out)["items"]
         assert (run["outcome"], len(cluster.removed)) == ("replaced" if removals else "cancelled", removals)

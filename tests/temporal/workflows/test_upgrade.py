@@ -202,7 +202,7 @@ async def test_local_mode_refuses_a_newer_run(team):
 
 async def test_local_mode_sends_no_answer_to_the_question_of_an_older_run(team):
     run = await waiting(team)
-    with pytest.raises(CliError, match="an older release has begun"):
+    with pytest.raises(CliError, match="began before the upgrade"):
         await attend.require_own_format(team.client, await run.describe())
 
 
