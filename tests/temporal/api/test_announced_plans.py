@@ -5,7 +5,7 @@ import shlex
 import pytest
 
 from replace_etcd.models.etcd_diagnosis import ActionKind, Cure, EtcdDiagnosis, NextAction
-from replace_etcd.models.plan import NOTHING_TO_REPLACE, Check, Verdict
+from replace_etcd.models.plan import NOTHING_TO_REPLACE, Check
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.result import Outcome
 from replace_etcd.models.steps import PreflightResult
@@ -16,7 +16,7 @@ from tests.support.scripted.script import PLAN, REFUSING
 
 
 def refusing(name, remedy="repair it"):
-    check = Check(name=name, verdict=Verdict.REFUSE, evidence="evidence", remedy=remedy)
+    check = (Check.needless if remedy == NOTHING_TO_REPLACE else Check.refuse)(name, "evidence", remedy)
     return PreflightResult(plan=REFUSING.model_copy(update={"checks": [check]}))
 
 

@@ -339,7 +339,9 @@ async def test_whole_node_is_listed_and_approved_by_a_second_person(client, apis
 
 
 async def test_text_of_people_and_logs_stays_text(client, api, script, user_cluster):
-    warning = Check(name=EVIL, verdict=Verdict.WARN, evidence=EVIL, remedy=f"{EVIL}: {EVIL}", commands=[EVIL])
+    warning = Check(
+        name=EVIL, verdict=Verdict.WARN, evidence=EVIL, way_out=f"{EVIL}: {EVIL}", commands=[EVIL]
+    )
     script.plans(diagnosis=EVIL, checks=[warning, Check(name=EVIL, verdict=Verdict.OK, evidence=EVIL)])
     async with working(client, script):
         path = await awaiting_approval(api, user_cluster, incident=EVIL, reason=EVIL)
