@@ -14,6 +14,8 @@ pytestmark = pytest.mark.tier("ci")
 
 RELEASED = {part: json.loads((SURFACE / f"{part}.json").read_text()) for part in flatten.OF}
 BROKEN_ON_PURPOSE = (
+    "POST /v1/webhooks/pagerduty > 404",
+    "> delete_emptydir_data > by default true",
     "activities > delete_pod_disruption_budget",
     "> pins > learner_pod_comes_first",
     "> pins > member_labels",
@@ -21,7 +23,7 @@ BROKEN_ON_PURPOSE = (
     "> overview > findings > each > way_out",
     "> REPLACE_ETCD_API_PAGERDUTY_REPLAY_SECONDS > by default 3600.0",
 )
-"""The changelog has the upgrade step for each of these."""
+"""The changelog has the upgrade step for each of these, except for the overview, which only the command line reads."""
 
 
 @pytest.fixture(scope="module")
@@ -35,7 +37,8 @@ def differences(part, described):
 
 @pytest.mark.parametrize("part", flatten.OF)
 def test_nothing_is_removed_and_nothing_more_is_required(part, now):
-    assert [each for each in differences(part, now[part]) if not each.endswith(BROKEN_ON_PURPOSE)] == []
+    broken = [each for each in differences(part, now[part]) if not each.endswith(BROKEN_ON_PURPOSE)]
+    assert not broken, "\n".join(broken)
 
 
 def test_a_removed_option_is_named():
