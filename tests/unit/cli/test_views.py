@@ -219,12 +219,14 @@ def test_plan_is_printed_for_the_approver() -> None:
         Check(name="quorum", verdict=Verdict.OK, evidence="2 of 3"),
         Check(name="snapshot", verdict=Verdict.WARN, evidence="none is kept", remedy="name a directory"),
     ]
-    running = Progress(phase=Phase.PREFLIGHT, verdicts=checks, actions=["remove member b1"])
+    running = Progress(
+        phase=Phase.PREFLIGHT, verdicts=checks, overview=Overview(changes=["remove member b1"])
+    )
     question = {"waiting_for": "approval", "choices": ["approve"]}
     printed = Screen().show(running, running.model_copy(update=question))
     assert "quorum" not in printed
     assert printed.count("warn  snapshot: none is kept\n      Name a directory.") == 1
-    assert printed.count("1. remove member b1") == 1
+    assert printed.count("will  remove member b1") == 1
     assert printed.index("remove member") < printed.index("replace-etcd approve")
 
 
