@@ -64,7 +64,8 @@ def replacement_is(chain, phase):
             outcome=None,
             replica=REPLICA,
             first_run_id="other",
-            belongs_to=lambda *_: False,
+            temporal_namespace="default",
+            workflow_id="the replacement",
         )
         answers(
             {
