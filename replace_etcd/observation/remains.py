@@ -8,8 +8,6 @@ import asyncio
 from replace_etcd.kubernetes.cluster import CONFIG_MAP, POD
 from replace_etcd.kubernetes.pods import trial_pod
 from replace_etcd.models.errors import Forbidden, ReplacementError
-from replace_etcd.models.plan import Plan
-from replace_etcd.preflight.trials import held_back
 from replace_etcd.runtime.gather import gather
 from replace_etcd.steps.toolbox import Toolbox
 
@@ -17,14 +15,13 @@ ANSWER_SECONDS = 5.0
 UNKNOWN = "it is not known whether a trial Pod or the changes of an unfinished replacement are left"
 
 
-async def what_remains(tools: Toolbox, namespace: str, plan: Plan) -> list[str]:
-    """Describe the pods that the preflight has created and that still exist, and an unfinished replacement."""
-    created = [check.evidence for check in plan.checks if check.name == held_back.NAME]
+async def what_remains(tools: Toolbox, namespace: str) -> list[str]:
+    """Describe the trial Pods that still exist, and an unfinished replacement."""
     try:
         async with asyncio.timeout(ANSWER_SECONDS):
-            return [*created, *await _objects_of_runs(tools, namespace)]
+            return await _objects_of_runs(tools, namespace)
     except (ReplacementError, TimeoutError) as error:
-        return [*created, f"{UNKNOWN}: {str(error) or 'the API server has not answered'}"]
+        return [f"{UNKNOWN}: {str(error) or 'the API server has not answered'}"]
 
 
 async def _objects_of_runs(tools: Toolbox, namespace: str) -> list[str]:
