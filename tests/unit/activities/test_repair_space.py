@@ -189,7 +189,6 @@ async def test_recovery_pod_needs_no_host_path(etcd, volume, kind):
 async def test_higher_quota_replaces_a_skipped_defragmentation(monkeypatch, fields, space, remedy):
     results = [None, Mock(pods=[LEADER]), Defragmented(pod=LEADER, size=QUOTA, **fields), None, None]
     monkeypatch.setattr(workflow, "_raise_quota", raising := AsyncMock())
-    monkeypatch.setattr(workflow.versions, "quota_replaces_defragmentation", lambda: True)
     with pytest.raises(StepFailed, match=remedy) if remedy else nullcontext():
         await workflow._free_space(Mock(step=AsyncMock(side_effect=results), target=target_of(space)), space)
     assert raising.called == (not remedy)
