@@ -13,7 +13,7 @@ HIDDEN = "***"
 _PART = re.compile(r"[^-_./:=,@?&>\"'`(){}\[\]‘’]+")  # noqa: RUF001 - the quotes of coreutils
 """A part of a path, an address, an option or a name. Any other sign, as passwords have them, belongs to its part."""
 _AROUND_WORD = "!?;*<>|#$%&+~\\"
-_NUMBER = re.compile(r"v?\d{1,5}(?:[hms]|ms|[kmgt]i|[kmgt]i?b)?")
+_NUMBER = re.compile(r"v?\d{1,5}(?:[hms]|ms|[kmgt]i|[kmgt]i?b)?|\d+e\+\d\d")  # Helm writes 8.589934592e+09
 _TIME_OR_LETTER = re.compile(
     r"(?:\d{4}-\d\d-\d\dt)?\d\d:\d\d:\d\d(?:\.\d+)?z?|^\W{0,2}[a-z]\W{0,2}$|i/o|\(s\)|'[st]\b"
 )

@@ -14,6 +14,7 @@ from itertools import takewhile
 
 from replace_etcd.diagnosis.evidence import etcd_messages as messages
 from replace_etcd.diagnosis.evidence.etcd_messages import LoggedCause, LogMessage
+from replace_etcd.runtime.known_words import HIDDEN
 from replace_etcd.runtime.passwords import without_passwords
 
 _WIDTH = 200
@@ -41,7 +42,7 @@ _PACKAGES = re.compile(
 _USAGE_OR_FRAME = re.compile(r"^(?:  etcd \[flags\]|go\.etcd\.io/)", re.MULTILINE)
 _CRASH = re.compile(
     r"(?:panic|fatal error|runtime(?:/cgo)?|flag provided but not defined|flag needs an argument|bad flag syntax): "
-    r'|invalid (?:boolean )?value "'
+    rf'|invalid (?:boolean )?value (?:"|{re.escape(HIDDEN)})'
 )
 _AFTER_CRASH = re.compile(r"goroutine \d+ |runtime stack:|Usage:$")
 _FRAME = re.compile(

@@ -28,13 +28,10 @@ def origin_of(pod: Pod, container: str | None, files: Iterable[str] = ()) -> Ori
     containers = _containers(pod, container)
     names = [pod.name, pod.namespace, pod.subdomain, *(address.ip for address in pod.addresses)]
     texts = [*names, *files, *(text for each in containers for text in _public_texts(each))]
-    variables = [variable for each in containers for variable in each.env]
+    sources = [*containers, *_writers(pod, _volumes(pod, container))]
     return Origin(
         without_passwords("\n".join(texts)),
-        has_secrets=not containers
-        or any(each.secret_key or (each.value and SECRET_NAME.search(each.name)) for each in variables)
-        or any(source.secret for each in containers for source in each.env_from)
-        or any(map(_may_have_secrets, _volumes(pod, container))),
+        has_secrets=not containers or any(_has_secrets(pod, each) for each in sources),
     )
 
 
@@ -75,6 +72,24 @@ def _containers(pod: Pod, name: str | None) -> list[Container]:
 def _volumes(pod: Pod, container: str | None) -> list[Volume]:
     mounted = {mount.name for each in _containers(pod, container) for mount in each.mounts}
     return [volume for volume in pod.volumes if volume.name in mounted]
+
+
+def _writers(pod: Pod, volumes: list[Volume]) -> list[Container]:
+    """Return the containers that can write to these volumes, as an init container renders a Secret into a file."""
+    names = {volume.name for volume in volumes}
+    return [
+        each
+        for each in pod.all_containers
+        if any(mount.name in names and not mount.is_read_only for mount in each.mounts)
+    ]
+
+
+def _has_secrets(pod: Pod, container: Container) -> bool:
+    return (
+        any(each.secret_key or (each.value and SECRET_NAME.search(each.name)) for each in container.env)
+        or any(source.secret for source in container.env_from)
+        or any(map(_may_have_secrets, _volumes(pod, container.name)))
+    )
 
 
 def _may_have_secrets(volume: Volume) -> bool:

@@ -226,6 +226,33 @@ async def test_unknown_word_is_hidden_if_the_container_may_have_a_secret(manifes
     assert await log_of(f"run login {SECRET}\n", manifest) == "run login ***\n"
 
 
+@pytest.mark.parametrize("kind", ["initContainers", "containers"])
+@pytest.mark.parametrize(
+    ("mount", "shown"),
+    [({"name": "files"}, "***"), ({"name": "files", "readOnly": True}, SECRET), ({"name": "own"}, SECRET)],
+)
+async def test_secret_of_another_container_counts_if_it_can_write_to_a_shared_volume(kind, mount, shown):
+    manifest = pod(volume={"emptyDir": {}}, **MOUNTED)
+    other = {"name": "render", "env": FROM_SECRET, "volumeMounts": [{"mountPath": "/out", **mount}]}
+    manifest["spec"].setdefault(kind, []).append(other)
+    assert await log_of(f"run login {SECRET}\n", manifest) == f"run login {shown}\n"
+
+
+async def test_number_with_an_exponent_stays():
+    """Helm renders a large number in this way."""
+    log = 'invalid value "8.589934592e+09" for flag -quota-backend-bytes: parse error\n'
+    assert await log_of(log, pod()) == log
+
+
+async def test_invalid_option_is_recognized_although_its_value_is_hidden():
+    written = (
+        f'invalid value "{SECRET}" for flag -quota-backend-bytes: parse error\nUsage:\n\n  etcd [flags]\n'
+    )
+    log = await log_of(written, pod())
+    assert last_error(log) == "invalid value *** for flag -quota-backend-bytes: parse error"
+    assert read_log(log).logged_cause is read_log(written).logged_cause
+
+
 async def test_container_without_a_secret_keeps_its_words_unless_it_traces():
     manifest, message = pod(env=[], volume={"secret": {"secretName": "of-a-sidecar"}}), "Datei fehlt\n"
     assert await log_of(message, manifest) == message
