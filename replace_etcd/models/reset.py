@@ -10,8 +10,8 @@ from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Plan
 from replace_etcd.models.recovery import RecoveryTarget
 from replace_etcd.models.request import Approval, SignedReason
-from replace_etcd.models.result import ReplacementResult
-from replace_etcd.models.steps import LONG_AGO, StepResult
+from replace_etcd.models.result import ReplacementResult, Snapshot
+from replace_etcd.models.steps import LONG_AGO, SnapshotToCopy, StepResult
 from replace_etcd.models.target import IfSet, ReplacementTarget
 
 
@@ -51,6 +51,10 @@ class BeforeUpgrade(Message):
     plan: Plan | None = None
     """The latest plan."""
     had_record: bool = False
+    snapshot: Snapshot | None = None
+    """The latest snapshot, if it has reached a worker."""
+    snapshot_to_copy: SnapshotToCopy | None = None
+    """The latest snapshot, if only a Pod has it."""
     result: ReplacementResult | None = None
     """Set if the run had reached its outcome, so that nothing is left to continue."""
     fleet: FleetBeforeUpgrade | None = None

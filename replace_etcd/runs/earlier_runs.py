@@ -31,7 +31,7 @@ from replace_etcd.models.request import Approval, Choice
 from replace_etcd.models.reset import BeforeUpgrade, FleetBeforeUpgrade
 from replace_etcd.models.result import Outcome, ReplacementResult
 from replace_etcd.models.situation import Situation
-from replace_etcd.models.steps import LONG_AGO
+from replace_etcd.models.steps import LONG_AGO, SnapshotTaken
 from replace_etcd.runs.replacement_effects import digest_of_effects
 
 DELIVERY = "append_audit_events"
@@ -95,12 +95,22 @@ def before_upgrade(
         result = ReplacementResult(outcome=record.outcome, user_cluster=user_cluster, reason=record.reason)
     else:
         result = None
+    taken = _latest_snapshot(activities)
     return changed(
         found,
         plan=_plan_from(plans[-1]) if plans else None,
         had_record=any("fence" in each.input and each.result for each in activities),
+        snapshot=taken.snapshot,
+        snapshot_to_copy=taken.to_copy,
         result=found.result or result,
     )
+
+
+def _latest_snapshot(activities: Sequence[_Activity]) -> SnapshotTaken:
+    for each in reversed(activities):
+        if found := {key: value for key in ("snapshot", "to_copy") if (value := each.result.get(key))}:
+            return stored.read(SnapshotTaken, found)
+    return SnapshotTaken()
 
 
 def _answers_in(events: Sequence[AuditEvent]) -> BeforeUpgrade:

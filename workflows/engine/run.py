@@ -114,7 +114,8 @@ class BaseRun(Planner, Generic[RequestT, StepsT, ReportT_co]):
         return reset
 
     async def recall(self, before: BeforeUpgrade) -> None:
-        """After an upgrade, take over the answers to the question for approval. The audit has them already."""
+        """After an upgrade, take over the snapshot, and the answers to the question for approval."""
+        self.report.snapshot = before.snapshot
         self.questions.approved = await self.audit.approval_in(before)
         self.questions.declined = before.declined
 

@@ -22,7 +22,7 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.ending import Restoration, Statement, reason_from
     from replace_etcd.models.janitor import RecoveryTakenOver
     from replace_etcd.models.phase import IRREVERSIBLE, Phase
-    from replace_etcd.models.recovery import Action
+    from replace_etcd.models.recovery import Action, RecoveryTarget
     from replace_etcd.models.request import Limits
     from replace_etcd.models.reset import ResetExamined
     from replace_etcd.models.result import Outcome, ReplacementResult
@@ -59,7 +59,10 @@ async def roll_back_and_end(run: Run, error: Ended | Stopped | StepFailed) -> Re
     the last `return` is there for the linter. A run that has lost its record to another run does not roll back.
     """
     run.steps.interruptions.raise_if_reset()
+    reset = run.resets.latest
     lasting = _what_stays(run)
+    if not lasting and reset and reset.recovery:
+        lasting = _what_may_stay(reset.recovery, reset.furthest)
     has_begun = has_made_changes(run)
     if isinstance(error, StepFailed) and error.lost_lock:
         run.report.fail(Outcome.LEFT_INCOMPLETE if has_begun else Outcome.REFUSED, error.failure, GIVES_UP)
@@ -79,11 +82,9 @@ async def roll_back_and_end(run: Run, error: Ended | Stopped | StepFailed) -> Re
     if isinstance(error, Ended):
         if error.outcome is Outcome.PLANNED:
             return run.report.finish(Outcome.PLANNED)
-        run.report.fail(
-            error.outcome, error.failure, _restoration(run.steps, lasting) if has_begun else unchanged
-        )
+        stays = _restoration(run.steps, lasting) if has_begun else lasting or unchanged
+        run.report.fail(error.outcome, error.failure, stays)
     if isinstance(error, Stopped):
-        reset = run.resets.latest
         # The run before a reset may have begun the switch. The result must then not say "everything is restored".
         is_left_switched = reset and reset.furthest in IRREVERSIBLE and not has_begun
         await run.report.end_as_cancelled(unchanged if is_left_switched else _restoration(run.steps, lasting))
@@ -137,6 +138,12 @@ def _what_stays(run: Run) -> str:
     return ""
 
 
+def _what_may_stay(target: RecoveryTarget, furthest: Phase | None) -> str:
+    """Say the same of a run whose steps are not known, from its record."""
+    lasting = procedure_of(target).lasting
+    return lasting.words if lasting and lasting.phase is furthest else ""
+
+
 def _restoration(steps: Steps, lasting: str) -> Restoration:
     """Return the result's statement about the rollback: what stays, or that everything is restored."""
     achieved = ACHIEVED_IF_INCOMPLETE if steps.is_rollback_incomplete else lasting
@@ -162,8 +169,5 @@ async def roll_back_or_close(steps: Steps, taken: RecoveryTakenOver, ended: str)
         return [ended, state]
     steps.outcome_of_rollback = Outcome.INTERRUPTED
     await roll_back(steps, after=taken.furthest)
-    procedure = procedure_of(taken.target)
-    lasting = (
-        procedure.lasting.words if procedure.lasting and procedure.lasting.phase is taken.furthest else ""
-    )
-    return [ended, _restoration(steps, lasting), procedure.not_achieved]
+    lasting = _what_may_stay(taken.target, taken.furthest)
+    return [ended, _restoration(steps, lasting), procedure_of(taken.target).not_achieved]

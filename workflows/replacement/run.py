@@ -185,6 +185,8 @@ class Run(BaseRun[ReplacementRequest, Steps, Report]):
         # In the phase `removing` the command may have been sent; a later phase proves that it was applied.
         if furthest in IRREVERSIBLE:
             self.steps.member_removal.note_sent(is_applied=furthest is not Phase.REMOVING)
+            if before := unfinished.before_upgrade:
+                self.snapshot_copy.begin(before.snapshot_to_copy)
 
     def enter(self, phase: Phase) -> None:
         """Begin a phase."""

@@ -22,17 +22,17 @@ from replace_etcd.models import changed
 from replace_etcd.models.audit import EventKind
 from replace_etcd.models.channel import Channel
 from replace_etcd.models.phase import Phase
-from replace_etcd.models.plan import Resume
+from replace_etcd.models.plan import Check, Resume
 from replace_etcd.models.recovery import Procedure
 from replace_etcd.models.recovery_steps import Verified
-from replace_etcd.models.steps import Fence, PreflightResult
+from replace_etcd.models.steps import Fence, PreflightResult, SnapshotTaken, SnapshotToCopy
 from replace_etcd.models.workflow_format import FORMAT
 from replace_etcd.temporal import other_formats, replacements, upgrades
 from replace_etcd.temporal.service import register_search_attributes
 from tests.support.clients.binaries import beside_python
 from tests.support.scripted.procedures import select
 from tests.support.scripted.script import PLAN, TARGET, VOTERS
-from tests.support.scripted.scripted_recovery import asked, in_time, script_recovery, start_recovery
+from tests.support.scripted.scripted_recovery import SNAPSHOT, asked, in_time, script_recovery, start_recovery
 from tests.support.scripted.two_formats import NEWER, OLDER, TwoFormats
 from tests.support.scripted.whole_node import has_failed
 from tests.support.temporal.guarded_temporal import guarded
@@ -361,6 +361,25 @@ async def test_a_stop_counts(team, how):
     assert (team.script.records, "remove_member" in team.script.calls) == ({}, False)
 
 
+@pytest.mark.parametrize("is_copied", [True, False])
+async def test_the_snapshot_from_before_the_removal_reaches_the_result(team, is_copied):
+    place = {"pod": "learner", "pod_uid": "uid", "containers": ["utility"], "path_in_pod": "/a.db"}
+    in_pod = SnapshotTaken(to_copy=SnapshotToCopy(user_cluster="a", snapshot=SNAPSHOT, **place))
+    on_worker = SnapshotTaken(snapshot=SNAPSHOT)
+    team.script.answers |= {"take_snapshot": on_worker if is_copied else in_pod, "copy_snapshot": on_worker}
+    team.script.block("copy_snapshot")
+    in_place = changed(TARGET, in_place=True)
+    plans(team, target=in_place)
+    run = await begun_until(team, "add_member")
+    plans(team, target=in_place, resume=Resume(step=Phase.ADDING, why=""))
+    async with team.upgraded():
+        assert (await ending(team, run)).result.snapshot == SNAPSHOT
+    assert ("take_snapshot" in team.script.calls, "copy_snapshot" in team.script.calls) == (
+        False,
+        not is_copied,
+    )
+
+
 async def held(team):
     team.script.fail("add_member", "NoProgress")
     async with team.worker(OLDER):
@@ -467,8 +486,19 @@ async def test_a_restore_after_its_switch_finishes_on_its_approval(team):
     run = await recovery_until(team, "start_members")
     script_recovery(team.script, resume=Phase.SWITCHING)
     async with team.upgraded():
-        assert (await ending(team, run)).outcome == "recovered"
+        ended = await ending(team, run)
+    assert (ended.outcome, ended.result.snapshot) == ("recovered", SNAPSHOT)
     assert "discard_restored_data" not in team.script.calls
+
+
+async def test_the_end_of_a_repair_names_what_no_rollback_has_undone(team):
+    select(team.script, Procedure.FREE_SPACE)
+    team.script.answers["keep_history"] = team.script.answers["examine_data"]
+    run = await recovery_until(team, "compact_history")
+    refused = changed(PLAN, checks=[Check.require("etcd needs a recovery", False, "etcd is healthy", "-")])
+    team.script.answers["plan_recovery"] = PreflightResult(plan=refused)
+    async with team.upgraded():
+        assert "the history may be discarded" in (await ending(team, run)).reason
 
 
 @pytest.mark.parametrize("is_same", [True, False])
