@@ -16,8 +16,9 @@ from temporalio.client import (
     WorkflowHandle,
     WorkflowHistory,
     WorkflowHistoryEventFilterType,
+    WorkflowUpdateFailedError,
 )
-from temporalio.exceptions import TerminatedError
+from temporalio.exceptions import ApplicationError, TerminatedError
 from temporalio.service import RPCError, RPCStatusCode
 
 from replace_etcd.models import kinds
@@ -26,6 +27,7 @@ from replace_etcd.temporal.any_id import literal
 from replace_etcd.temporal.encryption import decrypt, encryption_of
 
 FIRST_PAGE = 20
+ASKS_AGAIN = "an upgrade of replace-etcd has continued the run meanwhile, so answer when the run asks again"
 
 
 async def beginning_of(client: Client, workflow_id: str, run_id: str) -> list[HistoryEvent]:
@@ -132,7 +134,7 @@ async def _runs_of(client: Client, workflow_id: str) -> AsyncIterator[str]:
 
 
 class FollowingHandle(WorkflowHandle[Any, Any]):
-    """A handle that moves to the next run if an upgrade terminates the run whose result it awaits."""
+    """A handle that moves to the next run if an upgrade terminates the run that it waits for."""
 
     def __init__(self, client: Client, workflow_id: str, run_id: str | None, result_type: type) -> None:
         super().__init__(client, workflow_id, run_id=run_id, result_run_id=run_id, result_type=result_type)
@@ -153,6 +155,20 @@ class FollowingHandle(WorkflowHandle[Any, Any]):
                     raise
                 if not await self._move_on():
                     raise
+
+    async def execute_update(self, update: Any, *args: Any, **options: Any) -> Any:
+        """Send an answer. Only `abort` follows an upgrade, because the next run may ask about another plan."""
+        try:
+            return await super().execute_update(update, *args, **options)
+        except RPCError as error:
+            if error.status is not RPCStatusCode.NOT_FOUND or not await self._has_moved_on():
+                raise
+        if update != "abort":
+            raise WorkflowUpdateFailedError(ApplicationError(ASKS_AGAIN))
+        return await self.execute_update(update, *args, **options)
+
+    async def _has_moved_on(self) -> bool:
+        return await is_continued(self._client, await self.describe()) and await self._move_on()
 
     async def _move_on(self) -> bool:
         if self._run_id is None:  # the handle means the newest run

@@ -25,6 +25,7 @@ from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Check, Resume
 from replace_etcd.models.recovery import Procedure
 from replace_etcd.models.recovery_steps import Verified
+from replace_etcd.models.request import Approval, SignedReason
 from replace_etcd.models.steps import Fence, PreflightResult, SnapshotTaken, SnapshotToCopy
 from replace_etcd.models.workflow_format import FORMAT
 from replace_etcd.temporal import other_formats, replacements, upgrades
@@ -359,6 +360,26 @@ async def test_a_stop_counts(team, how):
     async with team.upgraded():
         assert (await ending(team, run)).outcome == "cancelled"
     assert (team.script.records, "remove_member" in team.script.calls) == ({}, False)
+
+
+async def test_an_abort_that_is_addressed_to_the_reset_run_stops_its_successor(team):
+    run = await begun_until(team, "take_snapshot")
+    addressed = replacements.handle(team.client, run.id, run.first_execution_run_id)
+    async with team.upgraded():
+        team.script.block("take_snapshot")
+        await replacements.answer(addressed, "abort", SignedReason(by="bob"), within=timedelta(minutes=1))
+        assert (await ending(team, run)).outcome == "cancelled"
+    assert "remove_member" not in team.script.calls
+
+
+async def test_an_approval_that_is_addressed_to_the_reset_run_does_not_approve_the_new_plan(team):
+    run = await waiting(team)
+    addressed = replacements.handle(team.client, run.id, run.first_execution_run_id)
+    async with team.upgraded():
+        await asked(newest(team, run), "approval")
+        with pytest.raises(replacements.AnswerRejected, match="an upgrade"):
+            await replacements.answer(addressed, "approve", Approval(**ANN), within=timedelta(minutes=1))
+        assert (await newest(team, run).query("progress"))["waiting_for"] == "approval"
 
 
 @pytest.mark.parametrize("is_copied", [True, False])
