@@ -27,6 +27,12 @@ def patch(namespace: str, kind: str, name: str, change: Object | Patch) -> Comma
     return ObjectPatch(namespace=namespace, resource=kind, name=name, change=change)
 
 
+def scale_to_zero(namespace: str, stateful_set: str) -> Command:
+    """Return the command that stops all pods. With `whenScaled: Delete`, `kubectl scale` would delete their claims."""
+    stopped = {"replicas": 0, "persistentVolumeClaimRetentionPolicy": {"whenScaled": "Retain"}}
+    return patch(namespace, "statefulset", stateful_set, {"spec": stopped})
+
+
 def create(namespace: str, manifest: Object) -> Command:
     """Return the command that creates an object."""
     text = shlex.quote(json.dumps(manifest, separators=(",", ":")))

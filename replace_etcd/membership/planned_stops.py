@@ -17,6 +17,7 @@ from replace_etcd.diagnosis.recovery_checks import check_rollout_before_addition
 from replace_etcd.diagnosis.repair.decision import WITHOUT_HOOK, pods_that_may_restart
 from replace_etcd.etcd.quorum import quorum
 from replace_etcd.kubernetes.edits.stateful_set import has_other_revision, pods_of
+from replace_etcd.kubernetes.kubectl_commands import scale_to_zero
 from replace_etcd.kubernetes.objects import Pod, StatefulSet
 from replace_etcd.kubernetes.pods.new_pod import as_admitted, new_pod, try_admission
 from replace_etcd.kubernetes.shapes.pod_template import memory_limit
@@ -184,8 +185,11 @@ def _remedy_for_hook(target: RecoveryTarget, *, serves: bool) -> Remedy:
     if target.keeps_pods:  # the data may end with the pods
         return disarm
     return disarm.otherwise(
-        f"if that is not possible, copy all files off each volume, scale {target.stateful_set} to 0, put back the"
-        f" files that the hook has deleted, and {START_AGAIN}"
+        [
+            "if that is not possible, copy all files off each volume, stop the members with ",
+            scale_to_zero(target.user_cluster, target.stateful_set),
+            f", put back the files that the hook has deleted, and {START_AGAIN}",
+        ]
     )
 
 

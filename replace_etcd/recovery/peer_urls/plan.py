@@ -192,8 +192,10 @@ def check_hooks(target: RecoveryTarget, running: list[str]) -> list[Check]:
         f"the preStop hook of {', '.join(exposed)} may remove a member of the cluster at the old peer URLs, and the"
         " volume cannot be mounted to keep etcd from starting first"
     )
-    remedy = Remedy.of("cut these pods off from the old peer URLs with a NetworkPolicy").then(
-        f"scale {target.stateful_set} to 0"
+    remedy = (
+        Remedy.of("cut these pods off from the old peer URLs with a NetworkPolicy")
+        .then("if persistentVolumeClaimRetentionPolicy.whenScaled is Delete, set it to Retain")
+        .then(f"scale {target.stateful_set} to 0")
     )
     return [Check.refuse("preStop hook", evidence, remedy.then_start_again())]
 

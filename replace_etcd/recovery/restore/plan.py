@@ -245,10 +245,9 @@ def remedy_to_stop_members(target: RecoveryTarget, pods: list[str]) -> Remedy | 
     )
     if not pods or is_unsafe:
         return None
-    stopped = {"replicas": 0, "persistentVolumeClaimRetentionPolicy": {"whenScaled": "Retain"}}
     return Remedy.of(
         "stop the members and keep their claims, so that their data can be read",
-        kubectl_commands.patch(target.user_cluster, "statefulset", target.stateful_set, {"spec": stopped}),
+        kubectl_commands.scale_to_zero(target.user_cluster, target.stateful_set),
         kubectl_commands.kubectl(target.user_cluster, "delete", "pod", *pods, "--ignore-not-found"),
         why="the recovery starts the members again",
     ).then_start_again()

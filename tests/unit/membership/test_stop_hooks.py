@@ -125,6 +125,13 @@ async def test_restore_without_a_quorum_runs_no_hook_that_may_delete_files(scrip
     assert [(check.verdict, said in check.evidence) for check in checks] == [("refuse", True)] * bool(said)
 
 
+async def test_advice_to_stop_the_members_by_hand_keeps_their_claims():
+    deletes = {"preStop": {"exec": {"command": ["sh", "-c", "rm -rf /data/*"]}}}
+    cluster = under(lambda _: None, lifecycle=deletes)
+    [check] = await check_successors(cluster.tools(), target_with(has_pre_stop_hook=True))
+    assert '"replicas":0,"persistentVolumeClaimRetentionPolicy":{"whenScaled":"Retain"}' in check.remedy
+
+
 async def test_script_that_a_crashing_pod_cannot_show_is_read_in_a_pod_of_its_revision():
     cluster = under(lambda _: None, lifecycle=hook("/scripts/stop.sh"))
 

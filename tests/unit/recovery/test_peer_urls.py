@@ -120,6 +120,7 @@ def test_a_hook_is_refused_only_if_a_running_member_cannot_be_blocked():
     planned = target(has_pre_stop_hook=True)
     planned = planned.with_members([planned.members[0].model_copy(update={"is_exclusive": True})])
     assert [each.verdict for each in check_hooks(planned, ["etcd-0"])] == ["refuse"]
+    assert "whenScaled" in check_hooks(planned, ["etcd-0"])[0].remedy
     assert check_hooks(planned, ["etcd-1"]) == []
 
 
