@@ -10,7 +10,7 @@ from activities.node import NodeActivities
 from replace_etcd.kubernetes.cluster import CONFIG_MAP
 from replace_etcd.models.errors import LockLost, RecordGone, RemovalDidNotStart, Unreachable
 from replace_etcd.models.phase import Phase
-from replace_etcd.models.steps import StepInput, UncordonInput
+from replace_etcd.models.steps import RemovalInput, StepInput, UncordonInput
 from replace_etcd.record.fence import fenced
 from tests.support.activity_harness import SETTINGS, now
 from tests.support.kubernetes.stored_record import is_cordoned, read, write
@@ -150,7 +150,7 @@ async def remove(harness, monkeypatch, during_the_checks):
     monkeypatch.setattr(steps, "_must_be_safe", must_be_safe)
     monkeypatch.setattr(steps._survivors, "run_in_any", send)
     await harness.claim()
-    await harness.run(steps.remove_member, undisturbed(harness))
+    await harness.run(steps.remove_member, undisturbed(harness, RemovalInput))
 
 
 async def test_the_removal_takes_the_record_after_its_checks_and_before_its_command(harness, monkeypatch):

@@ -721,7 +721,7 @@ async def test_removal_is_not_sent_if_the_record_is_deleted_right_before_it(
     monkeypatch.setattr(activities._survivors, "members", members)
     monkeypatch.setattr(activities, "_must_be_safe", safe)
     with pytest.raises(error, match="somebody deleted the record"):
-        await harness.run(activities.remove_member, harness.input(StepInput, Phase.SNAPSHOTTING))
+        await harness.run(activities.remove_member, harness.input(RemovalInput, Phase.SNAPSHOTTING))
 
 
 def before_the_removal(harness: ActivityHarness, monkeypatch: pytest.MonkeyPatch) -> EtcdMemberActivities:
@@ -762,7 +762,7 @@ async def test_removal_sent_before_a_hold_or_by_an_earlier_run_is_not_resent_unc
     monkeypatch.setattr(removal, "is_lost", lost)
     monkeypatch.setattr(activities, "_must_be_safe", moved)
     with pytest.raises(error):
-        await harness.run(activities.remove_member, harness.input(StepInput, Phase.SNAPSHOTTING))
+        await harness.run(activities.remove_member, harness.input(RemovalInput, Phase.SNAPSHOTTING))
     _, record = await read(harness)
     assert record.furthest is (Phase.DRAINING if is_lost else Phase.REMOVING)
 
@@ -790,7 +790,7 @@ async def test_unsent_removal_allows_a_rollback_and_is_retried_if_rate_limited(
     monkeypatch.setattr(activities, "_must_be_safe", safe)
     monkeypatch.setattr(activities._survivors, "run_in_any", run)
     with pytest.raises(error) as caught:
-        await harness.run(activities.remove_member, harness.input(StepInput, Phase.SNAPSHOTTING))
+        await harness.run(activities.remove_member, harness.input(RemovalInput, Phase.SNAPSHOTTING))
     assert type(caught.value).__name__ == error.__name__
     assert (await read(harness))[1].furthest is Phase.DRAINING
 
@@ -808,7 +808,7 @@ async def test_removal_is_resent_only_if_the_cluster_still_matches_the_plan(
 
     monkeypatch.setattr(activities, "_must_be_safe", moved)
     with pytest.raises(OutcomeUnknown, match="was restarted"):
-        await harness.run(activities.remove_member, harness.input(StepInput, Phase.SNAPSHOTTING))
+        await harness.run(activities.remove_member, harness.input(RemovalInput, Phase.SNAPSHOTTING))
     assert (await read(harness))[1].furthest is Phase.REMOVING
 
 
@@ -843,7 +843,7 @@ async def test_no_rollback_if_somebody_else_has_removed_the_member(
     monkeypatch.setattr(activities._survivors, "members", nobody)
     monkeypatch.setattr(activities._survivors, "alarms", nobody)
     monkeypatch.setattr(activities, "_must_be_safe", moved)
-    removed = await harness.run(activities.remove_member, harness.input(StepInput, Phase.SNAPSHOTTING))
+    removed = await harness.run(activities.remove_member, harness.input(RemovalInput, Phase.SNAPSHOTTING))
     assert removed.note == "no survivor lists the member"
     assert (await read(harness))[1].furthest is Phase.REMOVING
 

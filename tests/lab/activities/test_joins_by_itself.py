@@ -21,7 +21,7 @@ from replace_etcd.kubernetes.shapes.pod_template import nothing_to_edit
 from replace_etcd.models.errors import NotYet, RemovalDidNotStart
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Member
-from replace_etcd.models.steps import BudgetInput, NewMemberInput, StepInput
+from replace_etcd.models.steps import BudgetInput, NewMemberInput, RemovalInput, StepInput
 from tests.support.activity_harness import ActivityHarness
 from tests.support.kubernetes import stored_record
 
@@ -135,6 +135,6 @@ async def test_a_member_that_the_image_has_replaced_already_is_left_alone(
     lists(monkeypatch, added("d4"))
     with pytest.raises(RemovalDidNotStart, match="the image has replaced its member by itself: member d4"):
         await image.run(
-            EtcdMemberActivities(image.tools).remove_member, image.input(StepInput, Phase.DRAINING)
+            EtcdMemberActivities(image.tools).remove_member, image.input(RemovalInput, Phase.DRAINING)
         )
     assert (await stored_record.read(image))[1].furthest is Phase.DRAINING

@@ -13,7 +13,7 @@ from activities.etcd_members import EtcdMemberActivities
 from replace_etcd.kubernetes.cluster import POD, STATEFUL_SET
 from replace_etcd.models.errors import Invalid, LockLost, RecordGone
 from replace_etcd.models.result import Outcome
-from replace_etcd.models.steps import StepInput, UtilityPodInput
+from replace_etcd.models.steps import RemovalInput, UtilityPodInput
 from tests.lab.attacks.labs import simulated
 from tests.support.faults.proxy import Held, Rule, answers, on
 from tests.support.kubernetes.readiness import is_ready
@@ -52,7 +52,7 @@ async def test_stale_removal_and_stale_wipe_leave_the_new_member_intact(tmp_path
         await product.until_step_done(handle, "wait_for_voter")
         members = await product.members()
         assert len(members) == 3
-        input = await product.input_of(handle, "remove_member", StepInput)
+        input = await product.input_of(handle, "remove_member", RemovalInput)
         remove = EtcdMemberActivities(await product.toolbox()).remove_member
 
         await removal.act()
