@@ -162,16 +162,6 @@ class Remedy(Message):
         action, *further = self.advice.steps
         return self._with(steps=[action.model_copy(update=fields), *further])
 
-    def with_prose(self, change: Callable[[str], str]) -> Self:
-        """Return the remedy with all its prose changed, such as to hide a password."""
-
-        def reworded(step: Instruction) -> Instruction:
-            words = [change(each) if isinstance(each, str) else each for each in step.words]
-            return step.model_copy(update={"words": words})
-
-        advice = self.advice.with_each(reworded)
-        return type(self)(advice=advice.model_copy(update={"why": [*map(change, advice.why)]}))
-
     def while_held(self) -> Self:
         """Return the remedy for a run that is held: no new run can start until that run has ended."""
         return self._with_each(lambda step: changed(step, words=step.while_held or step.words))
