@@ -4,6 +4,8 @@ The names identify those fields in any document, so this upgrade needs no model.
 the strings, which the models read as they read `--json`.
 """
 
+import json
+import shlex
 from typing import Any
 
 from replace_etcd.models.internal import PREFIX
@@ -33,6 +35,7 @@ FIELDS = {
     "typed_workload": "workload",
     "typed_writes": "writes",
 }
+ADVICE = f"{PREFIX}advice"
 OF_REMEDY = {"typed_advice", "typed_commands", "typed_sentence", "typed_afterwards", "typed_hold"}
 WITHDRAWN = "to restore that data in place of the present data"
 """Releases 0.4.0 and 0.5.0 have listed this remedy after a successful restore. Following it loses writes."""
@@ -48,7 +51,9 @@ def without_twins(document: Any) -> Any:
         return document
     if "sentence" in document and not OF_REMEDY.isdisjoint(document):
         strings = {name: value for name, value in document.items() if name not in OF_REMEDY}
-        return strings | {f"{PREFIX}advice": document.get("typed_advice") or _advice_of(document)}
+        document = strings | {ADVICE: document.get("typed_advice") or _advice_of(document)}
+    if ADVICE in document:
+        return document | {ADVICE: _in_stored_order(document[ADVICE], document.get("commands", []))}
     fields = {
         PREFIX + FIELDS[name] if name in FIELDS else name: without_twins(value)
         for name, value in document.items()
@@ -71,6 +76,26 @@ def _advice_of(remedy: dict[str, Any]) -> dict[str, Any]:
     )
     action["commands"] = remedy.get("typed_commands") or [*map(_as_command, remedy.get("commands", []))]
     return {"steps": [action], "otherwise": [rest] if rest["words"] else []}
+
+
+def _in_stored_order(advice: dict[str, Any], lines: list[str]) -> dict[str, Any]:
+    """The audit sorts the keys of JSON. Give a command's options, and a patch, the order of their stored line again."""
+    commands = [command for step in advice["steps"] for command in step.get("commands", [])]
+    if len(commands) != len(lines):
+        return advice
+    ordered = map(_ordered_like, commands, lines)
+    steps = [
+        step | {"commands": [next(ordered) for _ in step.get("commands", [])]} for step in advice["steps"]
+    ]
+    return advice | {"steps": steps}
+
+
+def _ordered_like(command: dict[str, Any], line: str) -> dict[str, Any]:
+    if options := command.get("options"):
+        return command | {"options": {name: options[name] for name in sorted(options, key=line.find)}}
+    if "change" in command:
+        return command | {"change": json.loads(shlex.split(line)[-1])}
+    return command
 
 
 def _words(remedy: dict[str, Any], name: str) -> list[Any]:
