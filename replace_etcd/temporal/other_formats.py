@@ -61,7 +61,7 @@ class OpenRun:
             *("--reapply-exclude", "All", "--reason", UPGRADE),
         )
         remedy = Remedy.of("stop every worker that is not upgraded").then(
-            "if the run has not continued two minutes later, reset it", reset
+            "reset the run if it has not continued two minutes later", reset
         )
         return Failure(cause=f"{self.workflow_id} began before the upgrade", remedies=[remedy])
 
@@ -98,7 +98,7 @@ class OtherFormats:
         listed = [run async for run in self._client.list_workflows(query, rpc_timeout=any_id.TIMEOUT)]
         self._of_this_format &= {run.run_id for run in listed}
         found = []
-        for run in sorted(listed, key=lambda run: run.workflow_type != kinds.FLEET.workflow_type):
+        for run in sorted(listed, key=lambda run: not kinds.of_type(run.workflow_type).has_children):
             if run.run_id in self._of_this_format or not await self._is_open(run.id, run.run_id):
                 continue
             begun = await open_run(self._client, run.id, run.run_id)

@@ -164,7 +164,7 @@ def _without_rollout(
     for member in members:  # without a rollout, an edit reaches only a pod that is deleted
         if member.pod and not why_not_deleted(member):
             remedy = remedy.then(
-                ["if you have edited the template, run ", kubectl.delete_pod(namespace, member.name)]
+                ["run ", kubectl.delete_pod(namespace, member.name), " if you have edited the template"]
             )
     if not stop:
         return remedy

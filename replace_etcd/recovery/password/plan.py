@@ -124,7 +124,7 @@ def may_be_killed(container: Container) -> bool:
 def plan_restart(change: PasswordChange, objects: Observation, stale: list[str]) -> Repair:
     """Return the repair that restarts only the `stale` pods (no rollout), so that they read the Secret again."""
     sentence = f"the password of {change.source} works, but {', '.join(stale)} started with another password"
-    return Repair.of(Remedy.of(sentence), restarted=stale, rolls_out=False, hook=harm_of_hook(objects))
+    return Repair(sentence=sentence, restarted=stale, rolls_out=False, hook=harm_of_hook(objects))
 
 
 def refuse_restart(restart: Repair, objects: Observation) -> Check | None:

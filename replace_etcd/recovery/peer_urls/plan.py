@@ -194,7 +194,7 @@ def check_hooks(target: RecoveryTarget, running: list[str]) -> list[Check]:
     )
     remedy = (
         Remedy.of("cut these pods off from the old peer URLs with a NetworkPolicy")
-        .then("if persistentVolumeClaimRetentionPolicy.whenScaled is Delete, set it to Retain")
+        .then("set persistentVolumeClaimRetentionPolicy.whenScaled to Retain if it is Delete")
         .then(f"scale {target.stateful_set} to 0")
     )
     return [Check.refuse("preStop hook", evidence, remedy.then_start_again())]

@@ -44,11 +44,11 @@ async def with_planned_repair(
     repair, limit_checks = await with_limit_that_fits(observed, repair, nodes, why_refused)
     target, template_checks = with_planned_template(with_repair(target, repair), observed)
     checks = [*limit_checks, *await check_memory(tools, observed, target), *template_checks]
-    target, room_checks = await _with_room_for_snapshot(tools, observed, target, repair)
+    target, room_checks = await _with_room_in_pod(tools, observed, target, repair)
     return Judged(target, [*checks, *room_checks])
 
 
-async def _with_room_for_snapshot(
+async def _with_room_in_pod(
     tools: Toolbox, observed: Observation, target: RecoveryTarget, repair: Repair
 ) -> Judged[RecoveryTarget]:
     """Ask for room if the snapshot would exceed the recovery Pod's limit. The step would fail only after restarts."""

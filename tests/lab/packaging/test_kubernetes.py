@@ -130,7 +130,7 @@ def test_the_chart_leaves_the_group_to_openshift(api: str, group: int | None) ->
 @pytest.mark.needs("kubectl")
 def test_a_component_leaves_the_group_to_openshift(tmp_path: Path) -> None:
     base = os.path.relpath(FOLDER, tmp_path)
-    overlay = {"resources": [base], "components": [f"{base}/with/openshift"]}
+    overlay = {"resources": [base], "components": [f"{base}/openshift"]}
     (tmp_path / "kustomization.yaml").write_text(yaml.safe_dump(overlay))
     command = [control_plane_folder() / "kubectl", "kustomize", tmp_path]
     text = subprocess.run(command, capture_output=True, text=True, check=True, timeout=120).stdout

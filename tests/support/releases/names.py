@@ -81,7 +81,7 @@ def without_unread_fields(record):
     for name in ("histories_to_keep", "typed_excerpt"):  # the excerpt becomes the parts of the reason
         record.pop(name, None)
     for name in ("learner_pod_comes_first", "member_labels"):
-        (record["pins"] or {}).pop(name, None)
+        (record.get("pins") or {}).pop(name, None)
     return record
 
 

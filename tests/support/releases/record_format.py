@@ -42,6 +42,7 @@ TESTS = {
     ],
     "recovery_of_sound_data": [
         "held_back_pods_are_started_and_the_result_says_what_is_left",
+        "with_a_quorum_the_members_are_only_updated",
         "etcd_is_blocked_while_the_hooks_run",
     ],
     "replace_failed_replicas": [

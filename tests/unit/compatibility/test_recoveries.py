@@ -25,9 +25,10 @@ from replace_etcd.recovery.volumes.volume import MemberVolume
 from replace_etcd.settings import Settings
 from replace_etcd.stored import read, record_from
 from replace_etcd.stored.recoveries import with_certain_revision
+from replace_etcd.stored.twins import without_twins
 from tests.support.gitops.argo_cd import OWN, PARENT, POLICY
 from tests.support.releases.kept import histories_of, releases_with, result_of, stored_by
-from tests.support.releases.names import changes
+from tests.support.releases.names import changes, without_unread_fields
 from workflows.recovery.procedures import procedure_of
 
 SCENARIOS = ("restore", "addition", "space", "suspension", "healers")
@@ -56,7 +57,9 @@ def test_each_record_keeps_its_values(stored):
     assert PHASES - stored["moments"].keys() == set()
     for name, moment in (each for scenario in stored["moments"].maps for each in scenario.items()):
         now = record_from(moment["record"]).model_dump_json()
-        released = with_certain_revision(json.loads(moment["record"][RECORD]))
+        released = with_certain_revision(
+            without_twins(without_unread_fields(json.loads(moment["record"][RECORD])))
+        )
         assert [*changes(released, json.loads(now), name, values=True)] == []
 
 

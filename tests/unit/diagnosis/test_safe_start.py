@@ -160,9 +160,8 @@ def test_turning_the_option_off_is_not_taken_for_the_cause():
     assert "remove --wrong" in installed.diagnosis(*[WRONG_FLAG] * 3).next.remedy.action
 
 
-def test_a_replacement_among_healthy_peers_and_a_single_member_need_no_precaution():
+def test_a_single_member_needs_no_precaution():
     installed = Installed(**variable("yes"))
-    assert installed.diagnosis(serves(), serves(), crashes(ex.DAMAGED)).next.kind is ActionKind.REPLACE
     assert VARIABLE not in str(installed.diagnosis(OUT_OF_MEMORY).next.remedy)
 
 

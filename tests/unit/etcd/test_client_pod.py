@@ -216,7 +216,7 @@ async def test_a_secret_with_a_password_is_read_in_the_pod() -> None:
     file = "/etc/replace-etcd/client/password"
     assert container["env"] == [{"name": "ETCD_ROOT_PASSWORD_FILE", "value": file}]
     command = cluster.ran[-1][1]
-    assert command.startswith("sh -c password=${ETCD_ROOT_PASSWORD:-$(cat")
+    assert command.startswith("sh -c { set +x; } 2>/dev/null; password=${ETCD_ROOT_PASSWORD:-$(cat")
     assert "/etc/replace-etcd/client" not in command, "the certificate is the one of the etcd pods"
 
 

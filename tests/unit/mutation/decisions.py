@@ -25,9 +25,10 @@ DECISIONS = {
             "recovery.selection": "*",
             "recovery.members.plan": "may_add_members",
             "recovery.held_back.plan": "with_held_back_pods",
-            "models.recovery": "*procedure_of_*",
+            "models.recovery": "procedure_of_*",
+            "stored.recoveries": "with_procedure",
         },
-        ["recovery/test_selection.py", "recovery/test_stored_procedure.py"],
+        ["recovery/test_selection.py", "stored/test_recoveries.py"],
     ),
     "quorum": Decision({"etcd.quorum": "*"}, ["etcd/test_quorum.py"]),
     "proof": Decision(

@@ -19,7 +19,6 @@ ACTION_AT = {
 }
 """For each function that takes an action, the position of that argument."""
 TAKE_SENTENCES = ("because", "otherwise")
-RELEASED = "replace_etcd/models/stored_"
 VALUE = "X"
 
 
@@ -73,7 +72,7 @@ def test_every_remedy_has_the_form_of_advice():
     found = [
         f"{path}:{fault}"
         for path, text in sources(*PRODUCT).items()
-        if ("Remedy" in text or "Check." in text or "remedy" in text) and not path.startswith(RELEASED)
+        if "Remedy" in text or "Check." in text or "remedy" in text
         for fault in faults_in(text)
     ]
     assert not found, "\n".join(found)
