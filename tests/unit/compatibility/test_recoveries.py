@@ -25,7 +25,6 @@ from replace_etcd.recovery.volumes.volume import MemberVolume
 from replace_etcd.settings import Settings
 from replace_etcd.stored import read, record_from
 from replace_etcd.stored.recoveries import with_certain_revision
-from replace_etcd.stored.twins import without_twins
 from tests.support.gitops.argo_cd import OWN, PARENT, POLICY
 from tests.support.releases.kept import histories_of, releases_with, result_of, stored_by
 from tests.support.releases.names import changes, without_unread_fields
@@ -57,9 +56,9 @@ def test_each_record_keeps_its_values(stored):
     assert PHASES - stored["moments"].keys() == set()
     for name, moment in (each for scenario in stored["moments"].maps for each in scenario.items()):
         now = record_from(moment["record"]).model_dump_json()
-        released = with_certain_revision(
-            without_twins(without_unread_fields(json.loads(moment["record"][RECORD])))
-        )
+        released = with_certain_revision(without_unread_fields(json.loads(moment["record"][RECORD])))
+        # The structure has another name now. The strings that are computed from it are compared.
+        (released["recovery"].get("repair") or {}).pop("typed_remedy", None)
         assert [*changes(released, json.loads(now), name, values=True)] == []
 
 
