@@ -8,7 +8,7 @@ from temporalio.exceptions import ApplicationError, CancelledError
 
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.result import Outcome
-from replace_etcd.models.steps import EarlierChanges, RemovalSettled
+from replace_etcd.models.steps import GENERATION, EarlierChanges, RemovalSettled
 from tests.support.scripted.order_of_steps import (
     BUDGET,
     FLAG,
@@ -75,7 +75,7 @@ async def test_a_removal_that_may_have_been_sent_keeps_existing(scripted: Script
     assert scripted.script.calls[-6:] == ["settle_removal", *rested]
     assert "existing" in result.reason
     sent, next_one = (scripted.script.inputs[name]["fence"] for name in ("remove_member", "settle_removal"))
-    assert (sent["unsettled"], next_one["unsettled"]) == ([], [sent["generation"]])
+    assert (sent["unsettled"], next_one["unsettled"]) == ([], [sent[GENERATION]])
 
 
 async def test_a_removal_that_took_effect_uncordons_the_node(scripted: ScriptedWorker) -> None:

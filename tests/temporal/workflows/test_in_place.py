@@ -79,7 +79,7 @@ async def test_model_sent_by_the_sdk_plans_one_member_and_a_whole_node_alike(scr
     script = scripted.script
     await scripted.run(ReplacementRequest(user_cluster="cluster-a", dry_run=True, **fields))
     planned = script.inputs.pop("preflight")
-    assert (planned["procedure"], planned.get("drain")) == (procedure, fields.get("drain"))
+    assert (planned["procedure"], planned["drain"]) == (procedure, fields.get("drain", "auto"))
 
     has_failed(script, "cluster-a")
     queue = f"{scripted.queue}-whole"

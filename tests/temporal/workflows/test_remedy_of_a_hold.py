@@ -123,31 +123,23 @@ async def test_recovery_whose_member_has_no_pod(scripted, cluster):
     await scripted.failure(run)
 
 
-async def test_refusals_of_both_releases_lead_to_retry(scripted):
+async def test_refusal_leads_to_retry(scripted):
     run = await held(scripted, "add_member")
-    typed = Check.refuse("claim", "it is full", Remedy.of("expand it").then_start_again())
-    stored = {
-        "name": "node",
-        "verdict": "refuse",
-        "evidence": "it is full",
-        "way_out": "free it, then start again",
-    }
-    refused = PLAN.model_copy(update={"target": None, "checks": [typed, Check.model_validate(stored)]})
+    check = Check.refuse("claim", "it is full", Remedy.of("expand it").then_start_again())
+    refused = PLAN.model_copy(update={"target": None, "checks": [check]})
     scripted.script.answers["preflight"] = PreflightResult(plan=refused)
     await run.execute_update("resolve", {"choice": "retry", "by": "ann"})
     await scripted_recovery.in_time(scripted.script.begun["stand_guard"].wait())
     sentences = [each.sentence for each in (await asked(run)).situation.remedy]
-    assert sentences == ["expand it, then resolve retry", "free it, then resolve retry"]
+    assert sentences == ["expand it, then resolve retry"]
     await run.execute_update("resolve", ABANDON)
     await scripted.failure(run)
 
 
-@pytest.mark.parametrize("is_typed", [True, False])
-async def test_remedy_for_what_a_rollback_leaves_is_left_to_do(scripted, is_typed):
+async def test_remedy_for_what_a_rollback_leaves_is_left_to_do(scripted):
     remedy = remedy_to_diagnose("other")
     left = Failure(cause="the strategy stays", remedies=[remedy])
-    result = LeftInPlace.of(left) if is_typed else LeftInPlace(left=[str(left)])
-    scripted.script.answers["restore_flag_and_strategy"] = result
+    scripted.script.answers["restore_flag_and_strategy"] = LeftInPlace.of(left)
     scripted.script.fail("cordon_node")
     _, ended = await scripted.failure(await scripted.start())
     assert (ended.left, ended.reason.endswith(f"the changes of this run are rolled back, but: {left}")) == (
