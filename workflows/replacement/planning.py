@@ -119,10 +119,11 @@ async def confirm_plan(run: Run) -> None:
 
 def nothing_changed(run: Run) -> Statement:
     """The closing statement of a run that has only planned, with what its last preflight has found left."""
-    if left := run.steps.journal.leftovers:
-        return Restoration("this run has only planned", left)
     info = workflow.info()
     is_reset = info.run_id != info.first_execution_run_id  # the run before the reset may have made changes
+    if left := run.steps.journal.leftovers:
+        earlier = "changes of the earlier run are in its record, if it has one; " if is_reset else ""
+        return Restoration(f"{earlier}this run has only planned", left)
     return "this run changed nothing" if is_reset else "nothing was changed"
 
 

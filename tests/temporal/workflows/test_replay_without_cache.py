@@ -198,9 +198,7 @@ async def test_reset_run_does_not_claim_that_nothing_was_changed(client: Client,
         again = client.get_workflow_handle(handle.id, run_id=await reset_to(client, handle.id, FIRST_TASK))
         error, result = await scripted.failure(again)
     assert (error.type, result.outcome) == ("PreflightRefused", Outcome.REFUSED)
-    assert result.reason.endswith(
-        "this run changed nothing; changes of the earlier run are in its record, if it has one"
-    )
+    assert "changes of the earlier run are in its record, if it has one" in result.reason
     assert "nothing was changed" not in result.reason
 
 
