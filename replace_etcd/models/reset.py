@@ -51,6 +51,8 @@ class BeforeUpgrade(Message):
     plan: Plan | None = None
     """The latest plan."""
     had_record: bool = False
+    begun_steps: list[str] = []
+    """The names of the steps that the run has begun under its record, since its last rollback."""
     snapshot: Snapshot | None = None
     """The latest snapshot, if it has reached a worker."""
     snapshot_to_copy: SnapshotToCopy | None = None

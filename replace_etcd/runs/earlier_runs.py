@@ -10,6 +10,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime
+from itertools import takewhile
 from typing import Any
 
 from pydantic import ValidationError
@@ -100,14 +101,23 @@ def before_upgrade(
         found,
         plan=_plan_from(plans[-1]) if plans else None,
         had_record=any("fence" in each.input and each.result for each in activities),
+        begun_steps=_begun_steps(activities),
         snapshot=taken.snapshot,
         snapshot_to_copy=taken.to_copy,
         result=found.result or result,
     )
 
 
+def _begun_steps(activities: Sequence[_Activity]) -> list[str]:
+    fenced = (each for each in reversed(activities) if "fence" in each.input)
+    since_rollback = takewhile(lambda each: each.input["fence"]["phase"] != Phase.ROLLING_BACK, fenced)
+    return sorted({each.name for each in since_rollback})
+
+
 def _latest_snapshot(activities: Sequence[_Activity]) -> SnapshotTaken:
     for each in reversed(activities):
+        if given := each.result.get("given"):  # the snapshot file that the request of a restore names
+            return stored.read(SnapshotTaken, {"snapshot": given})
         if found := {key: value for key in ("snapshot", "to_copy") if (value := each.result.get(key))}:
             return stored.read(SnapshotTaken, found)
     return SnapshotTaken()

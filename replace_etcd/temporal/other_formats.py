@@ -6,7 +6,6 @@ waits for the others to stop, and resets a run only while no other polls.
 """
 
 import asyncio
-import json
 import uuid
 from contextlib import suppress
 from dataclasses import dataclass
@@ -16,7 +15,6 @@ from typing import Any, NoReturn
 import structlog
 from temporalio.api.common.v1 import WorkflowExecution as Execution
 from temporalio.api.enums.v1 import ResetReapplyExcludeType, ResetReapplyType, TaskQueueType
-from temporalio.api.history.v1 import HistoryEvent
 from temporalio.api.workflowservice.v1 import ResetWorkflowExecutionRequest
 from temporalio.client import Client, WorkflowHandle
 from temporalio.exceptions import WorkflowAlreadyStartedError
@@ -25,7 +23,7 @@ from temporalio.service import RPCError
 from replace_etcd.models import kinds
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.remedy import Remedy
-from replace_etcd.models.workflow_format import FORMAT, MARKER_PREFIX, UNNUMBERED, UPGRADE
+from replace_etcd.models.workflow_format import FORMAT, UPGRADE
 from replace_etcd.temporal import any_id, replacements, requirements, upgrades
 from replace_etcd.temporal.sdk_errors import TRANSIENT_STATUSES, in_words
 
@@ -70,16 +68,7 @@ async def open_run(client: Client, workflow_id: str, run_id: str) -> OpenRun | N
     """Read the format from the beginning of a run's history; None if no worker has begun the run."""
     events = await upgrades.beginning_of(client, workflow_id, run_id)
     tasks = [event.event_id for event in events if event.HasField("workflow_task_completed_event_attributes")]
-    return OpenRun(workflow_id, run_id, max(map(_format_in, events)), tasks[0]) if tasks else None
-
-
-def _format_in(event: HistoryEvent) -> int:
-    """The SDK writes a marker of `workflow.patched` as plain JSON, which no codec encrypts."""
-    for payload in event.marker_recorded_event_attributes.details["patch-data"].payloads:
-        name: str = json.loads(payload.data)["id"]
-        if name.startswith(MARKER_PREFIX):
-            return int(name.removeprefix(MARKER_PREFIX))
-    return UNNUMBERED
+    return OpenRun(workflow_id, run_id, max(map(upgrades.format_in, events)), tasks[0]) if tasks else None
 
 
 class OtherFormats:

@@ -442,23 +442,29 @@ async def answer(
     Raises `AnswerRejected` if the replacement rejects the update or has ended. Raises `TimeoutError` if no worker
     accepts the update in time; a worker may still accept it later.
     """
-    seconds = within.total_seconds()
     try:
-        # An RPC timeout would not end the wait: the server responds to each call early, and the SDK then calls again.
-        async with asyncio.timeout(seconds):
-            with waiting_for("the run to accept the answer"):
-                await run.execute_update(update, argument, id=update_id)
+        await _update(run, update, argument, within.total_seconds(), update_id)
     except WorkflowUpdateFailedError as error:
         raise AnswerRejected(str(error.cause)) from None
-    except WorkflowUpdateRPCTimeoutOrCancelledError as error:
-        if (task := asyncio.current_task()) and task.cancelling():  # by our caller, not by the time limit
-            raise asyncio.CancelledError from error
-        raise builtins.TimeoutError(f"the answer was not accepted within {seconds:g} s") from error
     except RPCError as error:
         if error.status is not RPCStatusCode.NOT_FOUND:
             raise
         why = f"{run.id} is not running: {error.message}; its status shows how it has ended"
         raise AnswerRejected(why, is_running=False) from None
+
+
+async def _update(run: Handle, update: str, argument: Input, seconds: float, update_id: str | None) -> None:
+    try:
+        # An RPC timeout would not end the wait: the server responds to each call early, and the SDK then calls again.
+        async with asyncio.timeout(seconds):
+            with waiting_for("the run to accept the answer"):
+                await run.execute_update(update, argument, id=update_id)
+    except (WorkflowUpdateRPCTimeoutOrCancelledError, builtins.TimeoutError) as error:
+        if (task := asyncio.current_task()) and task.cancelling():  # by our caller, not by the time limit
+            raise asyncio.CancelledError from error
+        if isinstance(run, upgrades.FollowingHandle):
+            await run.keep_for_upgrade(update, argument)
+        raise builtins.TimeoutError(f"the answer was not accepted within {seconds:g} s") from error
 
 
 async def ending(run: Handle) -> Ending:

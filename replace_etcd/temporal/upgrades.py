@@ -3,7 +3,8 @@
 The only link is the reason of the reset, in the last event of the earlier run and in the first task of the later run.
 """
 
-from collections.abc import AsyncIterator, Sequence
+import json
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from typing import Any
 
 from temporalio.api.history.v1 import HistoryEvent
@@ -21,8 +22,8 @@ from temporalio.client import (
 from temporalio.exceptions import ApplicationError, TerminatedError
 from temporalio.service import RPCError, RPCStatusCode
 
-from replace_etcd.models import kinds
-from replace_etcd.models.workflow_format import UPGRADE
+from replace_etcd.models import Input, kinds
+from replace_etcd.models.workflow_format import FORMAT, MARKER_PREFIX, UNNUMBERED, UPGRADE
 from replace_etcd.temporal.any_id import literal
 from replace_etcd.temporal.encryption import decrypt, encryption_of
 
@@ -40,6 +41,15 @@ async def beginning_of(client: Client, workflow_id: str, run_id: str) -> list[Hi
         has_begun = has_begun or event.HasField("workflow_task_completed_event_attributes")
         events.append(event)
     return events
+
+
+def format_in(event: HistoryEvent) -> int:
+    """The SDK writes a marker of `workflow.patched` as plain JSON, which no codec encrypts."""
+    for payload in event.marker_recorded_event_attributes.details["patch-data"].payloads:
+        name: str = json.loads(payload.data)["id"]
+        if name.startswith(MARKER_PREFIX):
+            return int(name.removeprefix(MARKER_PREFIX))
+    return UNNUMBERED
 
 
 def upgraded_from(events: Sequence[HistoryEvent], run_id: str) -> list[str]:
@@ -157,15 +167,33 @@ class FollowingHandle(WorkflowHandle[Any, Any]):
                     raise
 
     async def execute_update(self, update: Any, *args: Any, **options: Any) -> Any:
-        """Send an answer. Only `abort` follows an upgrade, because the next run may ask about another plan."""
+        """Send an answer."""
+        return await self._send(super().execute_update, update, *args, **options)
+
+    async def keep_for_upgrade(self, update: str, argument: Input) -> None:
+        """Repeat an unanswered `abort` or `decline` as a signal, if the run awaits an upgrade.
+
+        The reset drops an update that no worker has accepted. A signal is in the history, which the next run reads.
+        """
+        if update not in ("abort", "decline"):
+            return
+        events = await beginning_of(self._client, self.id, self._given_run_id or "")
+        has_begun = any(event.HasField("workflow_task_completed_event_attributes") for event in events)
+        if has_begun and max(map(format_in, events)) < FORMAT:
+            await self._send(self.signal, update, argument)
+
+    async def _send(
+        self, send: Callable[..., Awaitable[Any]], update: Any, *args: Any, **options: Any
+    ) -> Any:
+        """Only `abort` follows an upgrade, because the next run may ask about another plan."""
         try:
-            return await super().execute_update(update, *args, **options)
+            return await send(update, *args, **options)
         except RPCError as error:
             if error.status is not RPCStatusCode.NOT_FOUND or not await self._has_moved_on():
                 raise
         if update != "abort":
             raise WorkflowUpdateFailedError(ApplicationError(ASKS_AGAIN))
-        return await self.execute_update(update, *args, **options)
+        return await self._send(send, update, *args, **options)
 
     async def _has_moved_on(self) -> bool:
         return await is_continued(self._client, await self.describe()) and await self._move_on()

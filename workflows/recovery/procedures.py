@@ -27,8 +27,10 @@ from workflows.recovery.steps import Steps, saga
 
 with workflow.unsafe.imports_passed_through():
     from activities.recovery_data import RecoveryDataActivities as Data
+    from activities.recovery_held_back import RecoveryHeldBackActivities as Pods
     from activities.recovery_password import RecoveryPasswordActivities as Password
     from activities.recovery_peer_urls import RecoveryPeerUrlActivities as PeerUrls
+    from activities.repair_restarts import RepairRestartActivities as Restarts
     from activities.repair_space import RepairSpaceActivities as Database
     from replace_etcd.models.phase import Phase
     from replace_etcd.models.plan import Impact
@@ -70,6 +72,8 @@ class Definition:
     """The phase in which the procedure changes etcd, if there is only one. An earlier run that ended in another phase
     has created only its record and its recovery Pods, so only those are rolled back."""
     lasting: Lasting | None = None
+    cures_by: Activity[Any, Any] | None = None
+    """The step that cures etcd, if a rollback keeps that cure and a healthy etcd proves it."""
     not_achieved: str = ""
     """What the janitor adds after a rollback."""
 
@@ -81,11 +85,13 @@ _REPAIR = Definition(
     carry_out=repair.carry_out,
     compensations=repair.COMPENSATIONS,
     changes_in=Phase.STOPPING,
+    cures_by=Restarts.restart_stuck_members,
 )
 PROCEDURES = {
     Procedure.CHANGE_TEMPLATE: _REPAIR,
     Procedure.FREE_SPACE: replace(
         _REPAIR,
+        cures_by=Database.disarm_space_alarm,
         lasting=Lasting(
             Database.compact_history,
             Phase.STOPPING,
@@ -134,6 +140,7 @@ PROCEDURES = {
         examine=None,  # the examination for a restore has selected this procedure
         carry_out=start_pods.carry_out,
         compensations=start_pods.COMPENSATIONS,
+        cures_by=Pods.start_held_back_pods,
     ),
     Procedure.UPDATE_PEER_URLS: Definition(
         impacts=lambda _: [Impact.CHANGES_ETCD],
@@ -141,6 +148,7 @@ PROCEDURES = {
         examine=None,  # the member list of the quorum shows all that is needed
         carry_out=update_peer_urls.carry_out,
         compensations=update_peer_urls.COMPENSATIONS,
+        cures_by=PeerUrls.update_peer_urls,
         lasting=Lasting(
             PeerUrls.update_peer_urls,
             Phase.PREPARING,

@@ -200,9 +200,13 @@ def _pod_with_snapshot(run: Run) -> str:
 
 async def _copy_snapshot(run: Run, spared: str) -> None:
     """Copy the source's snapshot to the worker, from the recovery Pod that was `spared` for that."""
-    if run.examined is None or not run.target.copies_later:
+    if not run.target.copies_later:
         return
-    if run.examined.given:  # the request's snapshot file, which is on the worker already
+    if run.examined is None:
+        before = run.resets.latest.before_upgrade if run.resets.latest else None
+        if before and before.snapshot_to_copy:
+            run.snapshot_copy.do_without(Failure(cause="the recovery Pod was deleted after the upgrade"))
+    elif run.examined.given:  # the request's snapshot file, which is on the worker already
         run.report.snapshot = run.examined.given
     elif spared:
         run.snapshot_copy.begin(run.examined.to_copy)

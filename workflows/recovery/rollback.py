@@ -14,19 +14,24 @@ from workflows.engine.report import BEFORE_ANY_CHANGE
 from workflows.engine.snapshot_copy import SnapshotCopy
 from workflows.recovery.compensations import delete_recovery_pods, delete_recovery_record
 from workflows.recovery.procedures import PROCEDURES, procedure_of
-from workflows.recovery.run import LEFT_SWITCHED, Ended, Run
+from workflows.recovery.run import LEFT_SWITCHED, Ended, Run, Success
 from workflows.recovery.steps import Steps
 
 with workflow.unsafe.imports_passed_through():
     from activities.record import RecoveryRecordActivities as Record
+    from replace_etcd.models import changed
     from replace_etcd.models.ending import Restoration, Statement, reason_from
     from replace_etcd.models.janitor import RecoveryTakenOver
     from replace_etcd.models.phase import IRREVERSIBLE, Phase
+    from replace_etcd.models.plan import Plan
     from replace_etcd.models.recovery import Action, RecoveryTarget
     from replace_etcd.models.request import Limits
     from replace_etcd.models.reset import ResetExamined
     from replace_etcd.models.result import Outcome, ReplacementResult
 
+CURED_BEFORE_UPGRADE = (
+    "the run had made its changes before the upgrade, and etcd is healthy; nothing was restored"
+)
 OF_OWN_OBJECTS = (delete_recovery_pods, delete_recovery_record)
 """The compensations of a run that has only examined etcd."""
 ACHIEVED_IF_INCOMPLETE = "the new members vote, and no voter was stopped that could not start again"
@@ -55,8 +60,9 @@ async def roll_back(steps: Steps, *, after: Phase | None = None) -> None:
 async def roll_back_and_end(run: Run, error: Ended | Stopped | StepFailed) -> ReplacementResult:
     """Roll back a run that has switched no volume, and end it with the outcome that says what it had changed.
 
-    Only a dry run returns. `report.fail` and `end_as_cancelled` raise, so the first case that applies ends the run;
-    the last `return` is there for the linter. A run that has lost its record to another run does not roll back.
+    Only a dry run returns, and a run that has cured etcd before an upgrade. `report.fail` and `end_as_cancelled` raise,
+    so the first case that applies ends the run; the last `return` is there for the linter. A run that has lost its
+    record to another run does not roll back.
     """
     run.steps.interruptions.raise_if_reset()
     reset = run.resets.latest
@@ -82,6 +88,8 @@ async def roll_back_and_end(run: Run, error: Ended | Stopped | StepFailed) -> Re
     if isinstance(error, Ended):
         if error.outcome is Outcome.PLANNED:
             return run.report.finish(Outcome.PLANNED)
+        if error.outcome is Outcome.REFUSED and not has_begun and (cured := _cured_before_upgrade(run)):
+            return _end_as_cured(run, cured)
         stays = _restoration(run.steps, lasting) if has_begun else lasting or unchanged
         run.report.fail(error.outcome, error.failure, stays)
     if isinstance(error, Stopped):
@@ -92,6 +100,26 @@ async def roll_back_and_end(run: Run, error: Ended | Stopped | StepFailed) -> Re
         run.report.fail(Outcome.REFUSED, error.failure, lasting or unchanged)
     outcome = Outcome.LEFT_INCOMPLETE if run.steps.is_rollback_incomplete else Outcome.ROLLED_BACK
     return run.report.fail(outcome, error.failure, _restoration(run.steps, lasting))
+
+
+def _cured_before_upgrade(run: Run) -> Plan | None:
+    """Return the plan that the run has carried out before an upgrade, if the new plan finds etcd healthy."""
+    reset = run.resets.latest
+    if not (reset and reset.recovery and (before := reset.before_upgrade) and before.shown):
+        return None
+    cure, diagnosis = procedure_of(reset.recovery).cures_by, run.plan.diagnosis
+    if not (cure and cure.__name__ in before.begun_steps and diagnosis and diagnosis.is_healthy):
+        return None
+    return changed(before.shown, recovery=reset.recovery, diagnosis=diagnosis)
+
+
+def _end_as_cured(run: Run, plan: Plan) -> ReplacementResult:
+    """End as `recovered`, with the approved plan in place of the plan that has found nothing to do."""
+    assert plan.recovery is not None  # noqa: S101 - it is the record's target
+    run.report.plan, run.target = plan, plan.recovery
+    run.note_verified()
+    lasting = procedure_of(run.target).lasting
+    return run.report.conclude(Success(CURED_BEFORE_UPGRADE, lasting.once_done if lasting else ""), None)
 
 
 async def take_up(run: Run, unfinished: ResetExamined) -> None:
@@ -105,6 +133,8 @@ async def take_up(run: Run, unfinished: ResetExamined) -> None:
         if run.questions.approved:
             run.pass_point_of_no_return()
         return
+    if unfinished.before_upgrade and unfinished.before_upgrade.hold:
+        run.questions.forget_approval()  # an upgrade is nobody's `retry`
     run.snapshot_copy.cancel()
     run.snapshot_copy = SnapshotCopy(run.steps, run.report)
     run.target = unfinished.recovery or run.target

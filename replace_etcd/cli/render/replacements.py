@@ -162,7 +162,9 @@ def print_ending(console: Console, ending: Ending, *, verbose: bool = False) -> 
     if result and result.snapshot:
         is_repair = names_of(procedure) is REPAIR
         origin = "from before the repair" if is_repair else kinds.of_plan(plan).snapshot_origin
-        kept = f"the snapshot {origin} is {result.snapshot.path} on {result.snapshot.host}{result.snapshot.caveat}"
+        # A recovery whose last plan is refused has no target, which would tell the origin.
+        snapshot = f"the snapshot {origin}" if procedure or result.replica else "the snapshot"
+        kept = f"{snapshot} is {result.snapshot.path} on {result.snapshot.host}{result.snapshot.caveat}"
         # After a success the snapshot comes first, so that a last statement stays next to its remedy.
         stays = [kept, *account.stays] if ending.outcome in GOOD else [*account.stays, kept]
         account = replace(account, stays=stays)

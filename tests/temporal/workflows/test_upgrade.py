@@ -1,15 +1,23 @@
 """The guards of an upgrade, with scripted workers of two formats. tests/lab/compatibility has the real releases."""
 
 import asyncio
+import io
 import shlex
 import uuid
 from datetime import timedelta
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
 import pytest_asyncio
+from rich.console import Console
 from structlog.testing import capture_logs
-from temporalio.client import Client, WorkflowExecutionStatus, WorkflowUpdateFailedError
+from temporalio.client import (
+    Client,
+    WorkflowExecutionStatus,
+    WorkflowUpdateFailedError,
+    WorkflowUpdateRPCTimeoutOrCancelledError,
+)
 from temporalio.contrib.pydantic import pydantic_data_converter
 
 from lab.temporal_server import running_temporal
@@ -18,13 +26,16 @@ from replace_etcd.audit.keeper import AuditKeeper
 from replace_etcd.audit.summary import summary_of
 from replace_etcd.cli import attend
 from replace_etcd.cli.exits import CliError
+from replace_etcd.cli.render.replacements import print_ending
 from replace_etcd.models import changed
 from replace_etcd.models.audit import EventKind
 from replace_etcd.models.channel import Channel
+from replace_etcd.models.etcd_diagnosis import Cure, EtcdDiagnosis
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Check, Resume
 from replace_etcd.models.recovery import Procedure
-from replace_etcd.models.recovery_steps import Verified
+from replace_etcd.models.recovery_steps import TargetUpdated, Verified
+from replace_etcd.models.repair_steps import CompactionDone, Defragmented, TemplateChanged
 from replace_etcd.models.request import Approval, SignedReason
 from replace_etcd.models.steps import Fence, PreflightResult, SnapshotTaken, SnapshotToCopy
 from replace_etcd.models.workflow_format import FORMAT
@@ -362,6 +373,50 @@ async def test_a_stop_counts(team, how):
     assert (team.script.records, "remove_member" in team.script.calls) == ({}, False)
 
 
+async def unanswered(team, run, update, argument):
+    """Send an answer as the command line and the API do, while no worker runs."""
+    addressed = replacements.handle(team.client, run.id, run.first_execution_run_id)
+    with pytest.raises(TimeoutError, match="not accepted"):
+        await replacements.answer(addressed, update, argument, within=timedelta(seconds=0.5))
+
+
+async def test_an_abort_that_times_out_between_the_workers_counts(team):
+    run = await begun_until(team, "take_snapshot")
+    await unanswered(team, run, "abort", SignedReason(by="bob"))
+    async with team.upgraded():
+        assert (await ending(team, run)).outcome == "cancelled"
+    assert "remove_member" not in team.script.calls
+
+
+async def test_an_abort_that_times_out_during_the_reset_counts(team, monkeypatch):
+    run = await begun_until(team, "take_snapshot")
+    await team.listed()
+    await team.other_formats.upgrade()
+    timed_out = AsyncMock(side_effect=WorkflowUpdateRPCTimeoutOrCancelledError)
+    monkeypatch.setattr(upgrades.FollowingHandle, "execute_update", timed_out)
+    await unanswered(team, run, "abort", SignedReason(by="bob"))
+    team.script.waits.clear()
+    async with team.worker():
+        assert (await ending(team, run)).outcome == "cancelled"
+    assert "remove_member" not in team.script.calls
+
+
+async def test_a_decline_that_times_out_between_the_workers_counts(team):
+    run = await waiting(team)
+    await unanswered(team, run, "decline", Approval(**ANN))
+    async with team.upgraded():
+        assert (await ending(team, run)).outcome == "declined"
+
+
+@pytest.mark.parametrize(("number", "update"), [(FORMAT, "decline"), (OLDER, "approve")])
+async def test_no_other_answer_that_times_out_is_sent_twice(team, number, update):
+    run = await waiting(team, number)
+    await unanswered(team, run, update, Approval(**ANN))
+    events = (await run.fetch_history()).events
+    await run.terminate()
+    assert not any(event.HasField("workflow_execution_signaled_event_attributes") for event in events)
+
+
 async def test_an_abort_that_is_addressed_to_the_reset_run_stops_its_successor(team):
     run = await begun_until(team, "take_snapshot")
     addressed = replacements.handle(team.client, run.id, run.first_execution_run_id)
@@ -512,14 +567,97 @@ async def test_a_restore_after_its_switch_finishes_on_its_approval(team):
     assert "discard_restored_data" not in team.script.calls
 
 
-async def test_the_end_of_a_repair_names_what_no_rollback_has_undone(team):
-    select(team.script, Procedure.FREE_SPACE)
-    team.script.answers["keep_history"] = team.script.answers["examine_data"]
-    run = await recovery_until(team, "compact_history")
-    refused = changed(PLAN, checks=[Check.require("etcd needs a recovery", False, "etcd is healthy", "-")])
+@pytest.mark.parametrize("is_given", [False, True])
+async def test_a_restore_after_its_switch_accounts_for_a_postponed_snapshot(team, is_given):
+    place = {"pod": "recovery", "pod_uid": "uid", "containers": ["utility"], "path_in_pod": "/a.db"}
+    to_copy = None if is_given else SnapshotToCopy(user_cluster="a", snapshot=SNAPSHOT, **place)
+    given, answers = SNAPSHOT if is_given else None, team.script.answers
+    target = changed(answers["examine_data"].target, copies_later=True, source_pod="kube-etcd-2")
+    answers["examine_data"] = TargetUpdated(target=target, to_copy=to_copy, given=given)
+    answers["restore_beside_old_data"] = TargetUpdated(target=target)
+    run = await recovery_until(team, "start_members")
+    resumed = changed(PLAN, target=None, recovery=target, resume=Resume(step=Phase.STARTING, why=""))
+    answers["plan_recovery"] = PreflightResult(plan=resumed)
+    async with team.upgraded():
+        ended = await ending(team, run)
+    assert (ended.outcome, ended.result.snapshot) == ("recovered", given)
+    assert ("the snapshot of the source was not copied" in ended.reason) is not is_given
+
+
+def repairs(team, procedure):
+    select(team.script, procedure)
+    team.script.answers |= {
+        "keep_history": changed(team.script.answers["examine_data"], snapshot=SNAPSHOT),
+        "compact_history": CompactionDone(pods=["kube-etcd-0"]),
+        "defragment_member": Defragmented(pod="kube-etcd-0", size=1),
+        "change_template": TemplateChanged(revision="2"),
+    }
+
+
+async def end_after_refusal(team, run, cure=Cure.NONE_NEEDED):
+    """Upgrade, and let the new plan refuse with this diagnosis. Return the end, and what the command line prints."""
+    checks = [Check.refuse("need for a restore", "etcd still has a quorum", "do nothing")]
+    refused = changed(PLAN, target=None, checks=checks, diagnosis=EtcdDiagnosis(cure=cure, summary="seen"))
     team.script.answers["plan_recovery"] = PreflightResult(plan=refused)
     async with team.upgraded():
-        assert "the history may be discarded" in (await ending(team, run)).reason
+        ended = await ending(team, run)
+    print_ending(Console(file=(printed := io.StringIO()), width=200), ended)
+    return ended, printed.getvalue()
+
+
+@pytest.mark.parametrize(
+    ("procedure", "step"),
+    [
+        (Procedure.FREE_SPACE, "disarm_space_alarm"),
+        (Procedure.CHANGE_TEMPLATE, "restart_stuck_members"),
+        (Procedure.UPDATE_PEER_URLS, "update_peer_urls"),
+        (Procedure.START_PODS, "start_held_back_pods"),
+    ],
+)
+async def test_a_repair_that_had_worked_ends_as_recovered(team, procedure, step):
+    repairs(team, procedure)
+    ended, printed = await end_after_refusal(team, await recovery_until(team, step))
+    (view,) = (await team.audit.ask(lambda store: store.list())).items
+    assert (ended.outcome, view.outcome, team.script.records) == ("recovered", "recovered", {})
+    assert (ended.result.plan.refusals, ended.result.etcd.healthy) == ([], 3)
+    frees_space = procedure is Procedure.FREE_SPACE
+    assert ("the history was discarded" in printed, "from before the repair" in printed) == (frees_space,) * 2
+
+
+@pytest.mark.parametrize(
+    ("step", "cure"),
+    [
+        ("compact_history", Cure.NONE_NEEDED),
+        ("disarm_space_alarm", Cure.UNKNOWN),
+        ("delete_recovery_record", Cure.NONE_NEEDED),
+    ],
+)
+async def test_the_end_of_any_other_repair_names_what_no_rollback_has_undone(team, step, cure):
+    repairs(team, Procedure.FREE_SPACE)
+    if step == "delete_recovery_record":  # of the rollback
+        team.script.fail("verify_repair")
+    ended, printed = await end_after_refusal(team, await recovery_until(team, step), cure)
+    assert (ended.outcome, "the history may be discarded" in ended.reason) == ("refused", True)
+    assert f"the snapshot is {SNAPSHOT.path}" in printed
+
+
+async def test_a_repair_that_was_on_hold_asks_again(team):
+    repairs(team, Procedure.CHANGE_TEMPLATE)
+    team.script.fail("change_template", "NotPaused")
+    async with team.worker(OLDER):
+        run = await start_recovery(team)
+        await asked(run, "approval")
+        await run.execute_update("approve", CONFIRMED)
+        await asked(run, "resolve")
+        await until(
+            lambda: team.audit.ask(
+                lambda store: [run for run in store.list().items if run.waiting_for == "held"]
+            )
+        )
+    team.script.fail("change_template")
+    async with team.upgraded():
+        await asked(newest(team, run), "approval")
+    assert "change_template" not in team.script.calls
 
 
 @pytest.mark.parametrize("is_same", [True, False])
