@@ -13,7 +13,7 @@ from replace_etcd.kubernetes.edits.halted_rollout import SET_MEANWHILE
 from replace_etcd.kubernetes.edits.patches import added, replaced, tested
 from replace_etcd.kubernetes.objects import DisruptionBudget, Object
 from replace_etcd.kubernetes.pods.utility_pod import utility_pod_name
-from replace_etcd.models.record import TAKEN_BY_HAND, Record
+from replace_etcd.models.record import FORMAT_MARK, TAKEN_BY_HAND, Record
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.models.variants import ON_DELETE
 from replace_etcd.record.by_hand.shell import remark
@@ -78,7 +78,8 @@ class Restoration:
         """Lock out every worker until the subshell ends (docs/contributors/fencing.md, rules 1 and 6)."""
         record, name = self._record, quote(self._settings.record)
         patch = f"{self._kubectl} patch configmap {name} --type=merge -p"
-        state = {"first_run_id": record.first_run_id, "phase": record.phase, "furthest": record.furthest}
+        phase = record.phase + FORMAT_MARK
+        state = {"first_run_id": record.first_run_id, "phase": phase, "furthest": record.furthest}
         lines = join(
             word for key, value in state.items() for word in ("-e", f' "{key}": {json.dumps(value)},')
         )

@@ -17,7 +17,7 @@ from replace_etcd.etcd.health import read_statuses
 from replace_etcd.etcd.survivors import Survivors
 from replace_etcd.kubernetes.client.admin_cluster import connect
 from replace_etcd.kubernetes.cluster import AdminCluster
-from replace_etcd.kubernetes.objects import StatefulSet
+from replace_etcd.kubernetes.objects import Pod, StatefulSet
 from replace_etcd.models.plan import Check
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.observation.access import ReachedBy
@@ -51,7 +51,7 @@ async def access(cluster: AdminCluster, scratch: ScratchNamespace, node: str) ->
     tools = Toolbox(cluster, SETTINGS, IDENTITY, ScriptedRuns())
     attempt = PreflightAttempt(tools, ReplacementRequest(user_cluster=scratch.namespace))
     stateful_set = StatefulSet({"metadata": {"name": "etcd", "namespace": scratch.namespace}, "spec": {}})
-    objects = Observation(stateful_set, [MemberEvidence(POD, "main", pod)], datetime.now(UTC))
+    objects = Observation(stateful_set, [MemberEvidence(POD, "main", Pod(pod))], datetime.now(UTC))
     answers = await read_statuses(Survivors(tools), ReachedBy(scratch.namespace, "main", None), [POD])
     manifest = Manifest(stateful_set, "main")
     etcd = await judge_members(

@@ -23,6 +23,7 @@ from lab.kube_client import KubeClient
 from lab.options import LabOptions
 from replace_etcd.kubernetes.cluster import VOLUME
 from replace_etcd.models.record import RECORD
+from replace_etcd.stored import record_from
 from tests.support.kubernetes.deleted_node import delete_node
 from tests.support.product import NAMESPACE, product_in_lab, until
 from tests.support.recoveries.recovery import write
@@ -157,7 +158,7 @@ async def follow_record(admin, phases):
     while True:
         async for _, config_map in admin.watch("configmaps"):
             if RECORD in config_map.get("data", {}):
-                phase = json.loads(config_map["data"][RECORD])["phase"]
+                phase = record_from(config_map["data"]).phase.value
                 if phase not in phases:
                     phases[phase] = {"record": config_map["data"], "objects": await marked_objects(admin)}
 

@@ -191,6 +191,7 @@ async def test_a_newer_run_is_named_and_not_reset(team):
     assert await run_ids(team, run) == [run.first_execution_run_id]
 
 
+@pytest.mark.carries_out("temporal.other_formats.why_not_continued")
 async def test_a_run_that_temporal_does_not_reset_is_named_with_the_command(team):
     run = await waiting(team)
     await team.listed()
