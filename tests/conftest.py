@@ -47,7 +47,6 @@ TAKE_MINUTES = tuple(
     for name in (
         "lab/matrix/recovery/test_pairs",
         "lab/activities/test_recovery_guards",
-        "lab/disturbances/test_table.py::test_each",
         "lab/matrix/test_with_model",
     )
 )

@@ -65,18 +65,3 @@ class Cell:
 
 
 CELLS = list(itertools.starmap(Cell, itertools.product(PROCEDURES, DISTURBANCES, Moment)))
-IN_CI = (
-    "in place/survivor down after the vote/verify_replacement",
-    "runbook/quota/before",
-    "restore/ends by itself/approval",
-    "restore/wrong port/mid-run",
-    "undo/admission/approval",
-    "delete old data/member fails/approval",
-    "add members/image/before",
-    "start pods/mount/before",
-    "update peer urls/cured by hand/mid-run",
-    "set password/template/approval",
-    "free space/cordon/mid-run",
-    "change template/staged template/mid-run",
-)
-"""Each procedure, each disturbance and each moment at least once; one cell stands for all of `CANNOT_ASK`."""

@@ -2,9 +2,8 @@
 
 import pytest
 
-from tests.lab.disturbances.cells import CELLS, IN_CI, PROCEDURES, Moment, name_of
+from tests.lab.disturbances.cells import CELLS, PROCEDURES, name_of
 from tests.lab.disturbances.director import Verdict
-from tests.lab.disturbances.disturbances import CANNOT_ASK, DISTURBANCES
 from tests.lab.disturbances.table import Table
 from tests.lab.disturbances.troubles import TROUBLES
 from tests.support.scripted.declared import DECLARED
@@ -17,14 +16,6 @@ def test_every_procedure_has_a_trouble(procedure):
 
 def test_every_disturbance_in_mid_run_waits_for_a_step_of_the_product():
     assert {cell.step for cell in CELLS} <= set(DECLARED)
-
-
-def test_ci_has_each_procedure_each_disturbance_and_each_moment():
-    cells = [cell for cell in CELLS if cell.name in IN_CI and not cell.why_not]
-    assert len(cells) == len(IN_CI)
-    assert {cell.procedure for cell in cells} == set(PROCEDURES)
-    assert {cell.disturbance for cell in cells} > set(DISTURBANCES) - set(CANNOT_ASK)
-    assert {cell.begins for cell in cells} == set(Moment)
 
 
 def test_table_continues_from_its_file_and_shows_what_is_not_clean(tmp_path):
