@@ -6,6 +6,7 @@ the strings, which the models read as they read `--json`.
 
 import json
 import shlex
+from contextlib import suppress
 from typing import Any
 
 from replace_etcd.models.internal import PREFIX
@@ -53,7 +54,7 @@ def without_twins(document: Any) -> Any:
         strings = {name: value for name, value in document.items() if name not in OF_REMEDY}
         document = strings | {ADVICE: document.get("typed_advice") or _advice_of(document)}
     if ADVICE in document:
-        return document | {ADVICE: _in_stored_order(document[ADVICE], document.get("commands", []))}
+        return document | {ADVICE: _in_stored_order(document[ADVICE], _stored_lines(document))}
     fields = {
         PREFIX + FIELDS[name] if name in FIELDS else name: without_twins(value)
         for name, value in document.items()
@@ -78,24 +79,31 @@ def _advice_of(remedy: dict[str, Any]) -> dict[str, Any]:
     return {"steps": [action], "otherwise": [rest] if rest["words"] else []}
 
 
-def _in_stored_order(advice: dict[str, Any], lines: list[str]) -> dict[str, Any]:
+def _stored_lines(remedy: dict[str, Any]) -> list[str]:
+    """Return the commands of a remedy as they were printed: in its list, and between backticks."""
+    prose = f"{remedy.get('sentence', '')} {remedy.get('afterwards', '')}"
+    return [*remedy.get("commands", []), *prose.split("`")[1::2]]
+
+
+def _in_stored_order(part: Any, lines: list[str]) -> Any:
     """The audit sorts the keys of JSON. Give a command's options, and a patch, the order of their stored line again."""
-    commands = [command for step in advice["steps"] for command in step.get("commands", [])]
-    if len(commands) != len(lines):
-        return advice
-    ordered = map(_ordered_like, commands, lines)
-    steps = [
-        step | {"commands": [next(ordered) for _ in step.get("commands", [])]} for step in advice["steps"]
-    ]
-    return advice | {"steps": steps}
-
-
-def _ordered_like(command: dict[str, Any], line: str) -> dict[str, Any]:
-    if options := command.get("options"):
-        return command | {"options": {name: options[name] for name in sorted(options, key=line.find)}}
-    if "change" in command:
-        return command | {"change": json.loads(shlex.split(line)[-1])}
-    return command
+    if isinstance(part, list):
+        return [_in_stored_order(each, lines) for each in part]
+    if not isinstance(part, dict):
+        return part
+    if part.get("kind") == "ours":
+        options = part.get("options", {})
+        line = next((each for each in lines if {*part["name"].split(), *options} <= {*each.split()}), "")
+        return part | {"options": {name: options[name] for name in sorted(options, key=line.find)}}
+    if part.get("kind") == "patch":
+        for line in lines:
+            with suppress(ValueError):  # the line is another command
+                if (change := json.loads(shlex.split(line.partition(" -p ")[2] or "null")[0])) == part[
+                    "change"
+                ]:
+                    return part | {"change": change}
+        return part
+    return {name: _in_stored_order(value, lines) for name, value in part.items()}
 
 
 def _words(remedy: dict[str, Any], name: str) -> list[Any]:
