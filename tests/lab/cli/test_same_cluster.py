@@ -92,7 +92,7 @@ async def etcds(clusters, user_cluster):
 
 @asynccontextmanager
 async def worker_in(kubeconfig, client, script, *, refuses_namespaces=False):
-    """Run a worker. Without a kubeconfig, it answers as a worker of release 0.3.0."""
+    """Run a worker. Without a kubeconfig, it does not identify its cluster."""
     cluster, steps = kubeconfig and await connect(str(kubeconfig), None), [script.play]
     script.answers["discover_etcd"] = DiscoveryResult()
     if cluster:
@@ -232,7 +232,7 @@ async def test_clusters_that_cannot_be_compared_are_not_taken_for_the_same(
 
     assert "no worker polls" in await refusal(clusters[0])
     async with worker_in(None, client, script):
-        assert "0.3.0 or older does not identify its cluster; upgrade" in await refusal(clusters[0])
+        assert "has not identified its cluster" in await refusal(clusters[0])
         assert "there is no ~/.kube/config" in await refusal("")
         assert "has no context typo" in await refusal(clusters[0], "typo")
         assert "at https://127.0.0.1:1 cannot be read" in await refusal(tmp_path / "down")
