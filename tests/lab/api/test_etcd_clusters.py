@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
@@ -26,6 +28,7 @@ from tests.support.scripted.script import Script
 from workflows.inspections import SurveyEtcd
 
 terminal = cli.terminal
+HEARTBEAT_SECONDS = 5
 
 
 @pytest.fixture
@@ -45,6 +48,17 @@ async def fill(kubeconfig: Path) -> None:
         await create_etcd(admin, "lost", ["n0", "n1", "n2"], failed=[1, 2])
 
 
+async def keep_nodes_ready(kubeconfig: Path) -> None:
+    """Send heartbeats as a kubelet does. Without them, the control plane gives a node up after 50 s."""
+    async with KubeClient.from_kubeconfig(kubeconfig) as admin:
+        while True:
+            now = datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
+            status = {"conditions": [{"type": "Ready", "status": "True", "lastHeartbeatTime": now}]}
+            for node in ("n0", "n1", "n2"):
+                await admin.patch("nodes", node, {"status": status}, subresource="status")
+            await asyncio.sleep(HEARTBEAT_SECONDS)
+
+
 @pytest.mark.tier("ci")
 async def test_cli_and_api_list_each_etcd_with_its_failed_members(
     client: Client, terminal: cli.Terminal, apis: Apis, script: Script, kubeconfig: Path
@@ -54,6 +68,7 @@ async def test_cli_and_api_list_each_etcd_with_its_failed_members(
     runs = TemporalRuns(client, "")
     tools = Toolbox(cluster, Settings(), TemporalIdentity("temporal", "default"), runs)
     step = SurveyActivities(tools).survey_etcd
+    heartbeats = asyncio.create_task(keep_nodes_ready(kubeconfig))
     try:
         async with Worker(client, task_queue=script.queue, workflows=[SurveyEtcd], activities=[step]):
             await until_polled(client, script.queue)
@@ -64,6 +79,8 @@ async def test_cli_and_api_list_each_etcd_with_its_failed_members(
             page = await apis.one().get("/etcd-clusters?failed=true", None, auth=password)
             invalid = await apis.one().get("/v1/etcd-clusters?nodes=dead", "reader")
     finally:
+        heartbeats.cancel()
+        await asyncio.wait({heartbeats})
         await cluster.close()
     assert people.code == 0, people.err
     assert "3 of 3 etcd listed; replacement: 1 no quorum, 1 possible, 1 not needed" in people.err
