@@ -25,6 +25,10 @@ from replace_etcd.runtime.gather import gather
 from replace_etcd.runtime.shell_traces import Origin, without_traces
 
 BACK_OFF = "CrashLoopBackOff"
+STOPPED = "@stopped-by-replace-etcd"
+"""A recovery stops etcd with this *stop suffix* behind the image's name, which a policy for registries still admits."""
+UNKNOWN_DIGEST = f"@sha256:{0:064}"
+"""The stop suffix if a policy denies invalid names. The kubelet asks the registry for this image in vain."""
 TAIL_LINES = 3000
 """How many log lines to read. After a crash, Go prints the stack of every goroutine below the line with the error."""
 SIDECAR_LINES = 200

@@ -44,11 +44,12 @@ from replace_etcd.models.remedy import Remedy
 from replace_etcd.observation.access import client_secrets
 from replace_etcd.observation.files import read_pod_needs
 from replace_etcd.observation.healers import read_healers
+from replace_etcd.observation.replica import UNKNOWN_DIGEST
 from replace_etcd.observation.value import Observation
 from replace_etcd.recovery.clients import find_clients
 from replace_etcd.recovery.peer_urls.plan import check_advertised
 from replace_etcd.recovery.replicas import describe_members
-from replace_etcd.recovery.volumes.in_place import UNKNOWN_DIGEST, stopped_pod
+from replace_etcd.recovery.volumes.in_place import stopped_pod
 from replace_etcd.recovery.volumes.pod import LABEL, pod_for_dry_run, source_for_repair
 from replace_etcd.settings import PUBLIC_UTILITY_IMAGE, Settings
 from replace_etcd.steps.toolbox import Toolbox

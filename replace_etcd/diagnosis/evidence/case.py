@@ -29,7 +29,7 @@ from replace_etcd.diagnosis.evidence.pod import (
 )
 from replace_etcd.kubernetes.objects import ContainerStatus, Pod, Termination, Waiting
 from replace_etcd.observation.opening import FINDS_DATA, SERVING, STARTS_SERVER
-from replace_etcd.observation.replica import BACK_OFF
+from replace_etcd.observation.replica import BACK_OFF, STOPPED, UNKNOWN_DIGEST
 from replace_etcd.observation.value import MemberEvidence, Observation
 
 NOT_STARTED = ("StartError", "ContainerCannotRun")
@@ -102,8 +102,14 @@ class Case:
 
     @property
     def waiting(self) -> Waiting:
-        """Why the kubelet has not started that container."""
-        return self.container.waiting
+        """Why the kubelet has not started that container.
+
+        In a back-off, the kubelet repeats its complaint about a stop suffix for a while after the suffix was removed.
+        """
+        waiting, image = self.container.waiting, self.member.own_container.image
+        if any(suffix in waiting.message and suffix not in image for suffix in (STOPPED, UNKNOWN_DIGEST)):
+            return Waiting({"reason": BACK_OFF})
+        return waiting
 
     @property
     def seconds_running(self) -> float:

@@ -20,16 +20,13 @@ from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.kubernetes.waits import wait_for
 from replace_etcd.models.errors import Conflict, NotYet
 from replace_etcd.models.recovery import RecoveryMember, RecoveryTarget
+from replace_etcd.observation.replica import STOPPED, UNKNOWN_DIGEST
 from replace_etcd.record.fence import Attempt
 from replace_etcd.recovery.answers import read_stateful_set
 from replace_etcd.recovery.volumes.pod import is_over
 from replace_etcd.runtime.gather import gather
 from replace_etcd.steps.toolbox import Toolbox
 
-STOPPED = "@stopped-by-replace-etcd"
-"""The usual stop suffix. It follows the name of the image, so that a policy for registries still admits the pod."""
-UNKNOWN_DIGEST = f"@sha256:{0:064}"
-"""The stop suffix if a policy denies invalid names. The kubelet asks the registry for this image in vain."""
 WAITING = ("InvalidImageName", "CrashLoopBackOff", *NOT_PULLED)
 
 

@@ -20,6 +20,7 @@ from replace_etcd.etcd.etcdctl import Alarm
 from replace_etcd.etcd.histories import Relation
 from replace_etcd.kubernetes.objects import Claim
 from replace_etcd.models.etcd_diagnosis import Cause, Cure
+from replace_etcd.observation.replica import STOPPED, UNKNOWN_DIGEST
 from replace_etcd.observation.value import Logs, NodeEvidence
 from tests.unit.diagnosis.examples import (
     BACK_OFF,
@@ -375,3 +376,14 @@ def test_remedy_of_a_held_replacement_does_not_delete_a_pod_whose_claim_is_termi
 )
 def test_person_is_needed_only_if_waiting_cannot_help(cause, state, restarts, seconds, holds):
     assert needs_a_person(Finding(cause, ""), silent(pod(state, restarts=restarts)), seconds) is holds
+
+
+@pytest.mark.parametrize(
+    ("reason", "suffix"), [("InvalidImageName", STOPPED), ("ImagePullBackOff", UNKNOWN_DIGEST)]
+)
+def test_complaint_about_a_stop_suffix_counts_only_while_the_image_has_the_suffix(reason, suffix):
+    waiting = {"waiting": {"reason": reason, "message": f'image "etcd:3{suffix}"'}}
+    started = pod(waiting, {"exitCode": 1})
+    stopped = started.with_container(started.container_spec("etcd").with_fields({"image": f"etcd:3{suffix}"}))
+    assert finding_about(Case(silent(stopped, logs=Logs(DAMAGED)), NOW)).cause is Cause.IMAGE
+    assert diagnosed(silent(started, logs=Logs(DAMAGED))).summary == diagnosed(crashed(DAMAGED)).summary

@@ -10,9 +10,9 @@ from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.models import changed
 from replace_etcd.models.errors import PreconditionFailed
 from replace_etcd.models.recovery import Procedure, VolumeFacts
+from replace_etcd.observation.replica import STOPPED
 from replace_etcd.recovery import unknown_members
 from replace_etcd.recovery.restore import growing_log
-from replace_etcd.recovery.volumes.in_place import STOPPED
 from tests.unit.diagnosis import examples as ex
 from tests.unit.diagnosis.unasked import CAMPAIGNS, CLOSED_PORT, failure
 from tests.unit.recovery.targets import copy, target
