@@ -110,6 +110,8 @@ def of_python():
 
 
 def _describe(found):
+    if hasattr(found, "model_rebuild"):  # a model takes `**data` until its first use has built it
+        found.model_rebuild()
     parameters = [each for each in inspect.signature(found).parameters.values() if each.name[0] != "_"]
     ours = [base for base in getattr(found, "__mro__", ()) if base.__module__.startswith("replace_etcd.")]
     members = {*getattr(found, "model_fields", ()), *(name for base in ours for name in vars(base))}
