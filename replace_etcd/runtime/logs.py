@@ -1,7 +1,7 @@
 """Logging as JSON lines, or with colours on a terminal.
 
-Every line of a step has the workflow id, run id, activity, attempt, user cluster and replica. Workflows and activities
-use `workflow.logger` and `activity.logger`; structlog formats all lines. An error takes one line, too.
+Every line of a step has the workflow id, run id, activity, attempt, user cluster, replica and incident. Workflows and
+activities use `workflow.logger` and `activity.logger`; structlog formats all lines. An error takes one line, too.
 
 A log collector rejects a line that is not JSON. So `start` also routes to the log what would bypass it: warnings,
 uncaught errors and text that a library prints. `SDK_LOGGING` does the same for the native core of Temporal's SDK.
@@ -19,10 +19,20 @@ from typing import Any
 import structlog
 from pydantic_settings import BaseSettings, SettingsConfigDict
 from structlog.typing import EventDict, Processor
-from temporalio import activity
+from temporalio import activity, workflow
+from temporalio.converter import PayloadConverter
 from temporalio.exceptions import FailureError
 from temporalio.runtime import LogForwardingConfig, LoggingConfig, Runtime, TelemetryConfig
-from temporalio.worker import ActivityInboundInterceptor, ExecuteActivityInput, Interceptor
+from temporalio.worker import (
+    ActivityInboundInterceptor,
+    ExecuteActivityInput,
+    ExecuteWorkflowInput,
+    Interceptor,
+    StartActivityInput,
+    WorkflowInboundInterceptor,
+    WorkflowInterceptorClassInput,
+    WorkflowOutboundInterceptor,
+)
 
 from replace_etcd.models.errors import Defect, ReplacementError
 from replace_etcd.runtime import defects
@@ -42,6 +52,10 @@ SDK_LOGGING = LoggingConfig(
     ),
 )
 """For every `Runtime`. Without it, the SDK's core writes coloured text directly to the process's output."""
+
+INCIDENT = "incident"
+"""The header that passes the incident from a workflow to a step."""
+LONGEST_INCIDENT = 200
 
 _IS_PRINTING = ContextVar("is_printing", default=False)
 
@@ -184,17 +198,50 @@ class StepLogs(Interceptor):
         """Log the beginning and the end of each attempt of an activity."""
         return _StepLog(super().intercept_activity(next))
 
+    def workflow_interceptor_class(
+        self,
+        input: WorkflowInterceptorClassInput,  # noqa: ARG002 - the SDK names it
+    ) -> type[WorkflowInboundInterceptor]:
+        """Put the incident of a run into the lines of its workflow and of its steps."""
+        return _IncidentOfRun
+
+
+class _IncidentOfRun(WorkflowInboundInterceptor):
+    def init(self, outbound: WorkflowOutboundInterceptor) -> None:
+        self._to_steps = _IncidentToSteps(outbound)
+        super().init(self._to_steps)
+
+    async def execute_workflow(self, input: ExecuteWorkflowInput) -> Any:
+        match input.args:  # the request is not validated yet
+            case [{"incident": str() | int() | float() as incident}, *_]:
+                self._to_steps.incident = str(incident)[:LONGEST_INCIDENT]
+                structlog.contextvars.bind_contextvars(incident=self._to_steps.incident)
+        return await super().execute_workflow(input)
+
+
+class _IncidentToSteps(WorkflowOutboundInterceptor):
+    """Sends the incident in a header, because the steps have many kinds of input, and none needs the incident."""
+
+    incident = ""
+
+    def start_activity(self, input: StartActivityInput) -> workflow.ActivityHandle[Any]:
+        if self.incident:
+            input.headers = {**input.headers, INCIDENT: PayloadConverter.default.to_payload(self.incident)}
+        return super().start_activity(input)
+
 
 class _StepLog(ActivityInboundInterceptor):
     async def execute_activity(self, input: ExecuteActivityInput) -> Any:
         log = structlog.get_logger("step")
         info = activity.info()
+        incident = input.headers.get(INCIDENT)
         structlog.contextvars.clear_contextvars()
         structlog.contextvars.bind_contextvars(
             workflow_id=info.workflow_id,
             run_id=info.workflow_run_id,
             activity=info.activity_type,
             attempt=info.attempt,
+            incident=PayloadConverter.default.from_payload(incident) if incident else None,
             **_subject(input.args[0]),
         )
         log.info("step begins")
