@@ -76,6 +76,7 @@ from replace_etcd.runtime.process import YOUNG_OBJECTS, run_and_exit
 from replace_etcd.runtime.token_bucket import TokenBucket
 from replace_etcd.runtime.worker_probe import WorkerProbe
 from replace_etcd.settings import Settings
+from replace_etcd.snapshot import retention
 from replace_etcd.steps.step import options_of
 from replace_etcd.steps.step_errors import StepErrors
 from replace_etcd.steps.toolbox import TemporalIdentity, Toolbox
@@ -387,7 +388,8 @@ async def serve(
                 namespace=client.namespace,
             )
             until_lost = keeper.until_lost(known_id, has_schedule=has_schedule)
-            await first_of(stop.wait(), until_lost, other_formats.keep_upgrading())
+            removing = retention.keep_removing(cluster, settings)
+            await first_of(stop.wait(), until_lost, other_formats.keep_upgrading(), removing)
             if stop.is_set():
                 log.info("worker stops", grace_seconds=settings.graceful_shutdown_seconds)
                 return

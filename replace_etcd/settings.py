@@ -165,6 +165,12 @@ class Settings(BaseSettings):
         " no snapshot, and local mode uses its state directory; an empty value turns snapshots off in"
         " local mode",
     )
+    keep_snapshots_seconds: Seconds | None = Field(
+        default=None,
+        ge=3600,
+        description="a shared worker deletes its snapshots after this time, such as 30d, except in a namespace with"
+        " an unfinished run; at least 1h. If unset, none is deleted",
+    )
     snapshots_at_once: int = Field(
         default=4, ge=1, description="snapshots in transfer to this worker at the same time; others wait"
     )

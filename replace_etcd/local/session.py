@@ -8,6 +8,7 @@ import shutil
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import replace
+from datetime import timedelta
 from importlib import import_module
 from logging.handlers import RotatingFileHandler
 from pathlib import Path
@@ -21,21 +22,21 @@ from temporalio.worker import ActivityInboundInterceptor, ExecuteActivityInput, 
 from replace_etcd.kubernetes.client import admin_cluster
 from replace_etcd.kubernetes.client.configuration import Overrides
 from replace_etcd.kubernetes.client.kubeconfig import default_kubeconfig, read_kubeconfig
-from replace_etcd.kubernetes.cluster import CONFIG_MAP
 from replace_etcd.local import LocalError
 from replace_etcd.local.server import START_SECONDS, NoPrivateNetwork, Server, server_of
 from replace_etcd.local.state import State, state_of
-from replace_etcd.models import kinds
 from replace_etcd.models.errors import ReplacementError
 from replace_etcd.runtime import logs
 from replace_etcd.runtime.polling import polls
 from replace_etcd.runtime.token_bucket import TokenBucket
 from replace_etcd.runtime.waiting import waiting_for
 from replace_etcd.settings import Settings
+from replace_etcd.snapshot.retention import remove_old_snapshots
 from replace_etcd.temporal import service
 
 GRACE_SECONDS = 3.0
 """How long a step may continue after Ctrl-C. Most steps end sooner, and then leave no lease to wait for."""
+KEEP_SNAPSHOTS = timedelta(days=7)
 LOG_BYTES = 10 * 2**20
 POLL_SECONDS = 0.02
 LOCK_TRIES = 10
@@ -121,17 +122,9 @@ class Session:
             shutil.rmtree(directory / workflow_id, ignore_errors=True)
 
     async def remove_old_snapshots(self) -> list[Path]:
-        """Delete old snapshots, except in namespaces that have a record, or whose record cannot be read."""
-
-        async def is_unfinished(namespace: str) -> bool:
-            names = [self._settings.record + kind.record_suffix for kind in kinds.OF_ONE_ETCD]
-            try:
-                records = [await self._cluster.get(CONFIG_MAP, name, namespace) for name in names]
-            except ReplacementError:
-                return True
-            return any(record is not None for record in records)
-
-        return await self.state.remove_old_snapshots(is_unfinished)
+        """Delete the old snapshots in the default directory, and return their files."""
+        seconds = KEEP_SNAPSHOTS.total_seconds()
+        return await remove_old_snapshots(self._cluster, self._settings, self.state.snapshots, seconds)
 
     async def close(self) -> None:
         """Stop the worker, then let other commands attend its runs."""

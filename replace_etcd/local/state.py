@@ -4,11 +4,7 @@ import asyncio
 import fcntl
 import hashlib
 import os
-import time
-from collections.abc import Awaitable, Callable
-from contextlib import suppress
 from dataclasses import dataclass
-from datetime import timedelta
 from pathlib import Path
 from typing import IO
 
@@ -20,7 +16,6 @@ from replace_etcd.runtime.private_files import PRIVATE_FOLDER, close_to_others
 from replace_etcd.runtime.waiting import waiting_for
 from replace_etcd.settings import state_directory
 
-KEEP_SNAPSHOTS = timedelta(days=7)
 KNOWN_CLUSTER_SECONDS = 5.0
 """After this time without a response, the cluster that was last seen at the address is assumed."""
 
@@ -67,18 +62,6 @@ class State:
     def forget_queue(self, task_queue: str) -> None:
         """Note that all runs of the task queue have ended."""
         (self.directory / QUEUES / task_queue).unlink(missing_ok=True)
-
-    async def remove_old_snapshots(self, is_unfinished: Callable[[str], Awaitable[bool]]) -> list[Path]:
-        """Delete the files older than `KEEP_SNAPSHOTS`, except in namespaces with an unfinished run."""
-        before, removed = time.time() - KEEP_SNAPSHOTS.total_seconds(), []
-        for folder in self.snapshots.iterdir():
-            with suppress(FileNotFoundError):  # another command removes them, too
-                old = [file for file in folder.glob("*") if file.is_file() and file.lstat().st_mtime < before]
-                if old and not await is_unfinished(folder.name):
-                    for file in old:
-                        file.unlink()
-                        removed.append(file)
-        return removed
 
 
 async def state_of(cluster: AdminCluster, address: str) -> State:

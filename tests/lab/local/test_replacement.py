@@ -22,7 +22,7 @@ async def test_start_shows_the_plan_asks_and_replaces(ann, etcd):
     second = await ann.runs("start", "-n", etcd.namespace, "--yes", code=Exit.REFUSED)
     assert "already running in another command" in second.text
     (state,) = ann.states
-    old = state / "snapshots" / "finished" / "old.db"
+    old = state / "snapshots" / "finished" / "20260101T000000Z-9b1c2d3e-kube-etcd-0.db"
     old.parent.mkdir()
     old.touch()
     os.utime(old, (0, time.time() - 8 * 86400))

@@ -10,6 +10,8 @@ from replace_etcd.local.state import State
 from replace_etcd.recovery.restore.source import file_of
 from replace_etcd.settings import Settings
 
+OLD = "20260101T000000Z-9b1c2d3e-kube-etcd-0.db"
+
 
 @pytest.fixture
 def state(tmp_path):
@@ -38,7 +40,7 @@ async def test_the_worker_reads_any_file_through_a_link_that_is_removed(state, t
 async def test_old_snapshots_stay_while_a_recovery_has_its_record(state):
     for namespace in ("recovering", "finished"):
         (state.snapshots / namespace).mkdir()
-        (state.snapshots / namespace / "old.db").touch()
-        os.utime(state.snapshots / namespace / "old.db", (0, 0))
+        (state.snapshots / namespace / OLD).touch()
+        os.utime(state.snapshots / namespace / OLD, (0, 0))
     session = session_of(state, ("recovering", "kube-etcd-replacement-recovery"))
-    assert await session.remove_old_snapshots() == [state.snapshots / "finished/old.db"]
+    assert await session.remove_old_snapshots() == [state.snapshots / "finished" / OLD]

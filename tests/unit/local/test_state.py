@@ -2,7 +2,6 @@
 
 import os
 import stat
-import time
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -49,20 +48,6 @@ async def test_address_identifies_a_cluster_whose_namespaces_may_not_be_read():
 async def test_unknown_cluster_that_does_not_answer_gets_no_state():
     with pytest.raises(LocalError, match="the API server cannot be used: down"):
         await state_of(Cluster(Unreachable("down")), "a")
-
-
-async def test_only_old_snapshots_of_finished_replacements_are_removed():
-    state = await state_of(Cluster("one"), "a")
-    for name, days in {"finished/old": 7.1, "finished/new": 6.9, "unfinished/old": 400}.items():
-        (file := state.snapshots / name).parent.mkdir(exist_ok=True)
-        file.touch()
-        os.utime(file, (0, time.time() - days * 86400))
-
-    async def is_unfinished(namespace):
-        return namespace == "unfinished"
-
-    assert await state.remove_old_snapshots(is_unfinished) == [state.snapshots / "finished/old"]
-    assert len(list(state.snapshots.glob("*/*"))) == 2
 
 
 async def test_a_queue_is_attended_by_one_command():

@@ -1,0 +1,70 @@
+"""Deletes old snapshots, for local mode and for a shared worker.
+
+People also put their own backups into the snapshot directory, to restore them. So only files with a name of ours are
+deleted. A copy of a member's old data is a directory, and stays: it may have writes that exist nowhere else.
+"""
+
+import asyncio
+import re
+import time
+from contextlib import suppress
+from pathlib import Path
+
+import structlog
+
+from replace_etcd.kubernetes.cluster import CONFIG_MAP, AdminCluster
+from replace_etcd.models import kinds
+from replace_etcd.models.errors import ReplacementError
+from replace_etcd.settings import Settings
+
+CHECK_SECONDS = 3600.0
+_OUR_NAME = re.compile(r"\d{8}T\d{6}Z-.+\.(db|json|db\.part)")
+
+
+async def remove_old_snapshots(
+    cluster: AdminCluster, settings: Settings, directory: Path, seconds: float
+) -> list[Path]:
+    """Delete and return the files that are older than `seconds`, except in a namespace that may have an open run."""
+    removed = []
+    for folder, old in (await asyncio.to_thread(_files_before, directory, time.time() - seconds)).items():
+        if not await _may_be_unfinished(cluster, settings, folder.name):
+            for file in old:
+                try:
+                    await asyncio.to_thread(file.unlink, missing_ok=True)
+                except OSError as error:
+                    structlog.get_logger().warning("an old snapshot stays", reason=str(error))
+                else:
+                    removed.append(file)
+    return removed
+
+
+def _files_before(directory: Path, before: float) -> dict[Path, list[Path]]:
+    found: dict[Path, list[Path]] = {}
+    for file in directory.glob("*/*"):
+        with suppress(FileNotFoundError):  # another process removes them, too
+            if _OUR_NAME.fullmatch(file.name) and file.lstat().st_mtime < before and not file.is_symlink():
+                found.setdefault(file.parent, []).append(file)
+    return found
+
+
+async def _may_be_unfinished(cluster: AdminCluster, settings: Settings, namespace: str) -> bool:
+    names = [settings.record + kind.record_suffix for kind in kinds.OF_ONE_ETCD]
+    try:
+        records = [await cluster.get(CONFIG_MAP, name, namespace) for name in names]
+    except ReplacementError as error:
+        structlog.get_logger().warning("old snapshots stay", user_cluster=namespace, reason=str(error))
+        return True
+    return any(record is not None for record in records)
+
+
+async def keep_removing(cluster: AdminCluster, settings: Settings) -> None:
+    """Apply a shared worker's `keep_snapshots_seconds` now and every hour, until cancelled."""
+    directory, seconds = settings.snapshot_dir, settings.keep_snapshots_seconds
+    while True:
+        try:
+            if directory and seconds:
+                for file in await remove_old_snapshots(cluster, settings, directory, seconds):
+                    structlog.get_logger().info("old snapshot deleted", path=str(file))
+        except Exception:  # the runs need their worker more than the disk needs space
+            structlog.get_logger().exception("old snapshots stay")
+        await asyncio.sleep(CHECK_SECONDS)

@@ -1,0 +1,97 @@
+"""Which snapshots a worker deletes."""
+
+import asyncio
+import os
+import time
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+from pydantic import ValidationError
+
+from activities.snapshot import _path
+from replace_etcd.models.errors import Forbidden
+from replace_etcd.recovery.volumes.fetching import name_of_copy
+from replace_etcd.settings import Settings
+from replace_etcd.snapshot import retention
+
+DAY = 86400
+OURS = "20260101T000000Z-9b1c2d3e-kube-etcd-0"
+
+
+def aged(file, days):
+    file.parent.mkdir(parents=True, exist_ok=True)
+    file.touch()
+    os.utime(file, (0, time.time() - days * DAY))
+    return file
+
+
+class Cluster:
+    async def get(self, _kind, name, namespace):
+        if namespace == "forbidden":
+            raise Forbidden(403, "Forbidden", "no")
+        records = {"replacing": "kube-etcd-replacement", "recovering": "kube-etcd-replacement-recovery"}
+        return {} if records.get(namespace) == name else None
+
+
+async def first_round(monkeypatch, **settings):
+    async def stop(_seconds):
+        raise asyncio.CancelledError
+
+    with monkeypatch.context() as patch, pytest.raises(asyncio.CancelledError):  # noqa: PT012
+        patch.setattr(retention.asyncio, "sleep", stop)
+        await retention.keep_removing(Cluster(), Settings(**settings))
+
+
+def files_in(directory):
+    return {file for file in directory.rglob("*") if file.is_file()}
+
+
+async def test_only_our_old_files_of_finished_runs_are_deleted(tmp_path, monkeypatch):
+    for suffix in (".db", ".json", ".db.part"):
+        aged(tmp_path / "finished" / f"{OURS}{suffix}", 30.1)
+    kept = {
+        aged(tmp_path / "finished" / f"{OURS}-younger.db", 29.9),
+        aged(tmp_path / "finished" / "my backup.db", 400),
+        aged(tmp_path / f"{OURS}.db", 400),
+        aged(tmp_path / "finished" / f"{OURS}-old-data" / "member/snap/db", 400),
+        *(aged(tmp_path / name / f"{OURS}.db", 400) for name in ("replacing", "recovering", "forbidden")),
+    }
+    monkeypatch.setenv("REPLACE_ETCD_KEEP_SNAPSHOTS_SECONDS", "30d")
+    await first_round(monkeypatch, snapshot_dir=tmp_path)
+    assert files_in(tmp_path) == kept
+
+
+async def test_the_names_that_runs_give_are_recognised(tmp_path, monkeypatch):
+    target = SimpleNamespace(user_cluster="finished", token="0123456789abcdef")
+    input = SimpleNamespace(target=target, fence=SimpleNamespace(run_id=target.token))
+    aged(_path(input, SimpleNamespace(pod="etcd-0"), tmp_path), 2)
+    aged(tmp_path / "finished" / name_of_copy(target, "recovery"), 2)
+    await first_round(monkeypatch, snapshot_dir=tmp_path, keep_snapshots_seconds="1d")
+    assert files_in(tmp_path) == set()
+
+
+async def test_nothing_is_deleted_by_default(tmp_path, monkeypatch):
+    old = aged(tmp_path / "finished" / f"{OURS}.db", 4000)
+    await first_round(monkeypatch, snapshot_dir=tmp_path)
+    assert old.exists()
+
+
+async def test_file_that_cannot_be_deleted_does_not_protect_the_others(tmp_path, monkeypatch):
+    files = [aged(tmp_path / "finished" / f"{OURS}-{number}.db", 2) for number in range(3)]
+    unlink = Path.unlink
+
+    def refuse_one(file, missing_ok):
+        if file == files[1]:
+            raise PermissionError(13, "Permission denied")
+        unlink(file, missing_ok)
+
+    monkeypatch.setattr(Path, "unlink", refuse_one)
+    await first_round(monkeypatch, snapshot_dir=tmp_path, keep_snapshots_seconds="1d")
+    assert files_in(tmp_path) == {files[1]}
+
+
+@pytest.mark.parametrize("days_without_unit", ["0", "30"])
+def test_number_of_days_is_not_taken_for_seconds(days_without_unit):
+    with pytest.raises(ValidationError, match="3600"):
+        Settings(keep_snapshots_seconds=days_without_unit)
