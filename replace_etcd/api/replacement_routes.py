@@ -5,7 +5,7 @@ from functools import partial
 from typing import Annotated, Any
 
 from fastapi import APIRouter, Body, Depends, Header, Path, Query, Response
-from pydantic import AfterValidator, Field, StringConstraints
+from pydantic import AfterValidator, BeforeValidator, Field, StringConstraints
 
 from replace_etcd.api import answer_routes as answers
 from replace_etcd.api import idempotent_start, lookup
@@ -17,8 +17,9 @@ from replace_etcd.api.state import ReplacementState, state_of
 from replace_etcd.audit.summary import SummarisedDetails, with_summary
 from replace_etcd.audit.views import Filters, Page
 from replace_etcd.models import BUILT_AT_ONCE, Input, Message
+from replace_etcd.models.durations import with_its_day
 from replace_etcd.models.recovery import RecoveryRequest
-from replace_etcd.models.request import FreeText, Namespace, ReplacementRequest, ReplicaName
+from replace_etcd.models.request import DNS_LABEL, FreeText, ReplacementRequest, ReplicaName
 from replace_etcd.models.result import Outcome
 from replace_etcd.settings import AdminClusterName
 from replace_etcd.temporal import replacements
@@ -67,6 +68,8 @@ def _in_utc(moment: datetime) -> datetime:
 
 
 Moment = Annotated[datetime, AfterValidator(_in_utc)]
+_LABEL = DNS_LABEL.strip("^$")
+EtcdName = Annotated[str, StringConstraints(pattern=f"^{_LABEL}(/{_LABEL})?$", max_length=127)]
 Cursor = Annotated[str, StringConstraints(pattern=r"^[A-Za-z0-9_-]{1,200}$")]
 IdempotencyKey = Annotated[
     str | None,
@@ -129,16 +132,25 @@ class ListQuery(Input):
     admin_cluster: AdminClusterName | None = Field(
         default=None, description="only in this Kubernetes cluster"
     )
-    user_cluster: Namespace | None = Field(default=None, description="only in this namespace")
+    user_cluster: EtcdName | None = Field(
+        default=None, description="only in this NAMESPACE, or NAMESPACE/STATEFULSET"
+    )
     replica: ReplicaName | None = Field(default=None, description="only replacements of this member")
     incident: FreeText | None = Field(default=None, description="only replacements for this incident")
     outcome: Outcome | None = Field(default=None, description="only replacements with this outcome")
     person: FreeText | None = Field(default=None, description="who requested the replacement or answered it")
     since: Moment | None = Field(default=None, description="only replacements started at this time or later")
-    until: Moment | None = Field(default=None, description="only replacements started before this time")
+    until: Annotated[Moment | None, BeforeValidator(with_its_day)] = Field(
+        default=None, description="only replacements started before this time; a date includes its day"
+    )
     plans: bool = Field(default=False, description="include plans (dry runs)")
     limit: int = Field(default=50, ge=1, le=500, description="maximum number of runs on a page")
     cursor: Cursor | None = Field(default=None, description="next_cursor of the previous page")
+
+    @property
+    def filters(self) -> Filters:
+        """The query without its paging."""
+        return Filters(**self.model_dump(include=set(Filters.model_fields)))
 
 
 class StartResponse(Message):
@@ -221,8 +233,7 @@ async def start_run(
 @router.get("", summary="List replacements, the newest first")
 async def listing(services: InjectedServices, _caller: Reader, query: Annotated[ListQuery, Query()]) -> Page:
     """The list comes from the audit. A replacement without `outcome` is running, or its end is not recorded yet."""
-    filters = Filters(**query.model_dump(exclude={"limit", "cursor"}))
-    return await lookup.list_page(services, filters, query.limit, query.cursor)
+    return await lookup.list_page(services, query.filters, query.limit, query.cursor)
 
 
 @router.get("/{id}", summary="Show the state of a replacement", responses=documented(404))

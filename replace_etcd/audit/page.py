@@ -4,7 +4,7 @@ import json
 import re
 from collections.abc import Callable
 from dataclasses import dataclass
-from datetime import UTC, date, datetime, timedelta
+from datetime import UTC, datetime
 from functools import cache
 from typing import Any
 
@@ -156,7 +156,6 @@ def environment() -> Environment:
         "pretty": lambda value: json.dumps(without_internal_fields(value), indent=2, ensure_ascii=False),
         "lasted": lambda delta: lasted(max(0, delta.total_seconds())),  # clocks of machines differ
         "seconds": lasted,
-        "tomorrow": lambda day: (date.fromisoformat(day) + timedelta(days=1)).isoformat(),
         "css": tone_of,
         "text": _text,
         "provenance": provenance_of,

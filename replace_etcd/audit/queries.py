@@ -5,7 +5,18 @@ import json
 from collections.abc import Iterator, Sequence
 from datetime import datetime
 
-from sqlalchemy import ColumnElement, Connection, ScalarSelect, Select, exists, func, or_, select, tuple_
+from sqlalchemy import (
+    ColumnElement,
+    Connection,
+    ScalarSelect,
+    Select,
+    and_,
+    exists,
+    func,
+    or_,
+    select,
+    tuple_,
+)
 
 from replace_etcd.audit.events import ADMIN_CLUSTER, events_of, events_of_runs, plans_of_runs, text_of
 from replace_etcd.audit.schema import FIRST, OF_PEOPLE, AuditDatabase, events
@@ -109,7 +120,10 @@ def _conditions(filters: Filters) -> Iterator[ColumnElement[bool]]:
         beginning = f'{{"{ADMIN_CLUSTER}":"{filters.admin_cluster}"'  # the body's keys are sorted
         yield first.c.body.startswith(beginning, autoescape=True)
     if filters.user_cluster:
-        yield func.coalesce(first.c.user_cluster, _user_cluster()) == filters.user_cluster
+        namespace, _, stateful_set = filters.user_cluster.partition("/")
+        yield func.coalesce(first.c.user_cluster, _user_cluster()) == namespace
+        if stateful_set:  # a run that has ended before it found its StatefulSet may belong to any
+            yield ~_has(_names_other_than(stateful_set))
     if filters.replica:
         yield _has(events.c.replica == filters.replica)
     if filters.incident:
@@ -122,8 +136,18 @@ def _conditions(filters: Filters) -> Iterator[ColumnElement[bool]]:
         yield _has(events.c.kind.in_(OF_PEOPLE), _names(filters.person))
     if filters.outcome is not None:
         yield _last_outcome() == filters.outcome.value
-    elif not filters.plans:
-        yield func.coalesce(_last_outcome(), "") != Outcome.PLANNED.value
+    if not filters.plans and filters.outcome is not Outcome.PLANNED:
+        yield ~_is_plan()
+
+
+def _names_other_than(stateful_set: str) -> ColumnElement[bool]:
+    """The SQL condition that an event names another StatefulSet: by its replica, or in its request or plan."""
+    is_own_replica = events.c.replica.like(f"{stateful_set}-%") & ~events.c.replica.like(
+        f"{stateful_set}-%-%"
+    )
+    names_one = events.c.kind != EventKind.STEP, events.c.body.contains('"stateful_set":"', autoescape=True)
+    names_own = events.c.body.contains(f'"stateful_set":"{stateful_set}"', autoescape=True)
+    return or_(~is_own_replica, and_(events.c.replica.is_(None), *names_one, ~names_own))
 
 
 def _is_plan() -> ColumnElement[bool]:

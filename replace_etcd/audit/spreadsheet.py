@@ -22,7 +22,7 @@ OF_DETAILS = (
     *("cluster", "evidence", "approved_plan_at", "acted_as", "changed", "lost", "left"),
 )
 COLUMNS = (
-    *(name for name in ReplacementView.model_fields if name not in (*ADDED, *OF_DETAILS)),
+    *(name for name in ReplacementView.model_fields if name not in (*ADDED, *OF_DETAILS, "running_at")),
     "took_seconds",
     *ADDED,
     *OF_DETAILS,

@@ -38,6 +38,7 @@ class Filters(Input):
 
     admin_cluster: str | None = None
     user_cluster: str | None = None
+    """A namespace, or `NAMESPACE/STATEFULSET`."""
     replica: str | None = None
     incident: str | None = None
     outcome: Outcome | None = None
@@ -81,6 +82,8 @@ class ReplacementView(Message):
     """Whether the approver has presented a token; None without an approval, or if that is not recorded."""
     procedure: str = Field(default="", exclude_if=lambda name: not name)
     """Set only for a recovery whose plan has chosen a procedure, such as `free-space` or `add-members`."""
+    running_at: datetime | None = Field(default=None, exclude=True)
+    """For a run without an end, a time at which it was running. Only Temporal knows whether it still runs."""
 
     @property
     def kind(self) -> kinds.RunKind:
@@ -113,7 +116,8 @@ class ReplacementView(Message):
         """The outcome in words, such as "undone" or "repaired" for `recovered`; or what the run waits for."""
         if self.outcome is Outcome.RECOVERED:
             return event_in_words(self.outcome, self.procedure or self.action)
-        return (self.outcome_in_words or self.waiting_for or "no end recorded").replace("_", " ")
+        running = f"running as of {self.running_at or self.started_at:%Y-%m-%d %H:%M} UTC"
+        return (self.outcome_in_words or self.waiting_for or running).replace("_", " ")
 
     @property
     def took(self) -> timedelta | None:
@@ -213,6 +217,7 @@ def view_of(events: Sequence[AuditEvent]) -> ReplacementView:
     request = _request(events)
     requested_by = request.get("requested_by") or (started.data.get("started_by") if started else None)
     at_api = _last(events, EventKind.REQUESTED)
+    answered = None if end else _last(events, *ANSWERS)
     return ReplacementView(
         run_id=first.run_id,
         workflow_id=first.workflow_id,
@@ -235,6 +240,7 @@ def view_of(events: Sequence[AuditEvent]) -> ReplacementView:
         approval_channel=approved.data.get(CHANNEL, "") if approved else "",
         approval_verified=approved.data.get(VERIFIED) if approved else None,
         procedure=procedure_of_recovery(events),
+        running_at=answered.at if answered else None,
     )
 
 

@@ -55,7 +55,7 @@ class Year:
     year: int
     total: int
     outcomes: dict[str, int]
-    """The number of replacements with each outcome; those without an outcome count as `no end recorded`."""
+    """The number of replacements with each outcome; those without an outcome count as `last seen running`."""
     median_seconds: float | None
     """The median duration of the runs that replaced a member."""
     days: list[Day]
@@ -74,15 +74,15 @@ def year_of(store: AuditStore, number: int, filters: Filters) -> Year:
     """Read the replacements of a year from the audit, and summarise them."""
     begin = datetime(number, 1, 1, tzinfo=UTC)
     end = datetime(number + 1, 1, 1, tzinfo=UTC)
-    runs = store.each(filters.model_copy(update={"since": begin, "until": end}))
-    return sum_up(number, [run for run in runs if filters.plans or not run.dry_run])
+    period = {"since": max(begin, filters.since or begin), "until": min(end, filters.until or end)}
+    return sum_up(number, list(store.each(filters.model_copy(update=period))))
 
 
 def sum_up(number: int, runs: Sequence[ReplacementView]) -> Year:
     """Summarise the replacements of a year."""
     views = [view for view in runs if view.kind.replaces_members]
     took = [view.took.total_seconds() for view in views if view.outcome is Outcome.REPLACED and view.took]
-    outcomes = Counter(view.outcome_in_words or "no end recorded" for view in views)
+    outcomes = Counter(view.outcome_in_words or "last seen running" for view in views)
     replacements = [view for view in views if view.outcome is Outcome.REPLACED]
     members = Counter((view.admin_cluster, view.user_cluster, view.replica) for view in replacements)
     return Year(

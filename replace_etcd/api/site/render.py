@@ -61,13 +61,18 @@ def problem_response(problem: Problem, scope: Scope, settings: ApiSettings) -> R
     if problem.status == HTTPStatus.UNAUTHORIZED and _uses_the_login(path, headers):
         query = "" if (wanted := _page_of(scope, problem)) == "/" else f"?{urlencode({'next': wanted})}"
         return RedirectResponse(f"{settings.root}{LOGIN}{query}", HTTPStatus.SEE_OTHER)
-    if not (is_page(path) and "text/html" in headers.get("accept", "")):
+    if not wants_page(scope):
         return problem.response()
     heading = HTTPStatus(problem.status).phrase
     variables = {"problem": problem, "heading": heading, "again": _page_of(scope, problem)}
     response = _page(scope, settings, "problem.html", problem.status, variables)
     response.headers.update(problem.headers)
     return response
+
+
+def wants_page(scope: Scope) -> bool:
+    """Whether the client has asked for a page, and so gets an error as a page."""
+    return is_page(scope["path"]) and "text/html" in Headers(scope=scope).get("accept", "")
 
 
 def _uses_the_login(path: str, headers: Headers) -> bool:
@@ -77,7 +82,7 @@ def _uses_the_login(path: str, headers: Headers) -> bool:
 
 def _page_of(scope: Scope, problem: Problem) -> str:
     """Return the page that was requested, or the page of a form or a download. A restored tab GETs a form's address."""
-    path = quote(f"/{scope['path'].lstrip('/')}").removesuffix(".csv")
+    path = quote(f"/{scope['path'].lstrip('/')}").removesuffix(".csv").removesuffix(".html")
     if scope["method"] != "GET" or problem.status == HTTPStatus.METHOD_NOT_ALLOWED:
         return path.rpartition("/")[0] or "/"
     return f"{path}?{scope['query_string'].decode('latin-1')}" if scope["query_string"] else path

@@ -25,7 +25,7 @@ from replace_etcd.cli import connection, invocation, requests
 from replace_etcd.cli.console import print_plain
 from replace_etcd.cli.context_namespace import say_which_namespace
 from replace_etcd.cli.exits import CliError, Exit, async_command, print_message
-from replace_etcd.cli.options import AsJson, OutcomeName, Since, Text, time_option, with_admin_cluster
+from replace_etcd.cli.options import AsJson, OutcomeName, Since, Text, Until, with_admin_cluster
 from replace_etcd.cli.render.audit import print_details, print_page, print_verification, print_year
 from replace_etcd.cli.render.help import App
 from replace_etcd.cli.render.text import print_json
@@ -74,9 +74,7 @@ class ListOptions(YearOptions):
     incident: Annotated[Text, "Only replacements for this incident."] = None
     outcome: Annotated[OutcomeName | None, "Only replacements with this outcome."] = None
     since: Since = None
-    until: Annotated[
-        datetime | None, time_option("Only replacements started before then, or before that long ago.")
-    ] = None
+    until: Until = None
 
 
 def _blocking_command(body: Callable[..., int]) -> Callable[..., None]:

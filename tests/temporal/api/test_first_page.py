@@ -163,7 +163,7 @@ async def test_list_keeps_its_filters_and_the_calendar_leads_to_each_day(api, sc
     ann = await signed_in(api, "ann")
     year = await ann.open("/replacements?year=2025")
     assert "kube-etcd-1 of user-cluster-1: 2 times" in year.text
-    assert year.links["1"] == "/replacements?since=2025-12-31&until=2026-01-01"
+    assert year.links["1"] == "/replacements?since=2025-12-31&until=2025-12-31"
     assert (await ann.open(year.links["1"])).text.count("requested by ann") == 1
     assert "0 in total" in (await ann.open("/replacements?year=2024")).text
     form = (await ann.open("/replacements?person=%3Cann%3E&outcome=replaced")).response.text

@@ -165,10 +165,14 @@ def test_durations_are_formatted_in_a_suitable_unit(seconds: float, words: str) 
     assert lasted(seconds) == words
 
 
-def test_page_says_that_no_end_is_recorded() -> None:
+def test_run_without_an_end_is_running_as_of_its_last_answer() -> None:
     run = Run(began=datetime(2026, 1, 1, tzinfo=UTC))
-    page = replacement_page(details_of([run.event(EventKind.STARTED, request={}), run.step("preflight")]))
-    assert "no end recorded" in page
+    events = [run.event(EventKind.STARTED, request={}), run.step("preflight")]
+    assert "running as of 2026-01-01 00:00 UTC" in replacement_page(details_of(events))
+    for kind in (EventKind.APPROVED, EventKind.REJECTED):  # the API rejects answers to a lost run, too
+        run.began += timedelta(hours=1)
+        events.append(run.event(kind, by="bob"))
+    assert "running as of 2026-01-01 01:00 UTC" in replacement_page(details_of(events))
 
 
 def test_page_of_a_waiting_run_counts_the_wait_up_to_now() -> None:
@@ -178,4 +182,4 @@ def test_page_of_a_waiting_run_counts_the_wait_up_to_now() -> None:
         details_of([*events, run.event(EventKind.ASKED, waiting_for="waiting_for_approval")])
     )
     assert re.search(r"waits for a person: 5\.\d h so far", page)
-    assert ("waiting for approval" in page, "no end recorded" in page) == (True, False)
+    assert ("waiting for approval" in page, "running as of" in page) == (True, False)

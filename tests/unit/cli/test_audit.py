@@ -48,9 +48,7 @@ def test_outcome_filter_offers_every_outcome() -> None:
 
 def test_list_shows_all_but_plans_and_takes_filters(audit: Audit) -> None:
     shown = audit("list").stdout
-    assert all(
-        words in shown for words in ("aaaa1111", "bbbb2222", "no end recorded", "rolled back", "INC-1")
-    )
+    assert all(words in shown for words in ("aaaa1111", "bbbb2222", "running as of", "rolled back", "INC-1"))
     assert "cccc3333" not in shown
     assert "cccc3333" in audit("list", "--plans").stdout
     listed = json.loads(audit("list", "--outcome", "rolled_back", "--json").stdout)
