@@ -253,7 +253,9 @@ async def _handle(
     response_model=AlertResults,
     openapi_extra=alerts.body_of(AlertGroup, required=True),
 )
-async def from_alertmanager(services: InjectedServices, caller: Alerter, request: Request) -> Response:
+async def receive_alertmanager_alerts(
+    services: InjectedServices, caller: Alerter, request: Request
+) -> Response:
     """The alerts about the etcd of one namespace start one plan, or one replacement that waits for approval."""
     group = read(await request.body())
     results = await receive(services, caller, group)

@@ -1,11 +1,12 @@
 """Sends an operator's answer to a running replacement: approve, decline, resolve, abort, or confirm-node-down.
 
-The answer is attributed to the name of the token. Temporal keeps no trace of a rejected answer, so the audit records
-it.
+The answer is attributed to the name of the token; a name in the body is kept as only stated. Temporal keeps no trace of
+a rejected answer, so the audit records it.
 """
 
 from datetime import timedelta
 
+import structlog
 from pydantic import Field
 
 from replace_etcd.api import lookup
@@ -13,7 +14,7 @@ from replace_etcd.api.authentication import Caller
 from replace_etcd.api.problems import Problem, unavailable
 from replace_etcd.api.services import Services, temporal_errors
 from replace_etcd.audit import receipts
-from replace_etcd.models import BUILT_AT_ONCE, Input, Message, shown_question
+from replace_etcd.models import BUILT_AT_ONCE, IfSet, Input, Message, shown_question
 from replace_etcd.models.answers import ARGUMENTS
 from replace_etcd.models.audit import KIND_OF_UPDATE, data_of
 from replace_etcd.models.channel import Channel
@@ -23,7 +24,7 @@ from replace_etcd.models.request import Approval, Choice, FreeText, NodeDown, Wh
 from replace_etcd.runs.view import FoundRun
 from replace_etcd.temporal import any_id, replacements, search_attributes, stalls
 
-IGNORED = "ignored: the name of the token is always used"
+STATED = "the person for whom a bot answers; recorded as a stated name, beside the verified name of the token"
 
 
 class ApprovalBody(Input):
@@ -34,14 +35,14 @@ class ApprovalBody(Input):
     confirm: FreeText | None = Field(
         default=None, description="to approve a recovery: the name of etcd's StatefulSet"
     )
-    approver: Who | None = Field(default=None, description=IGNORED)
+    approver: Who | None = Field(default=None, description=STATED)
 
 
 class ReasonBody(Input):
     """The body of abort."""
 
     reason: FreeText = ""
-    by: Who | None = Field(default=None, description=IGNORED)
+    by: Who | None = Field(default=None, description=STATED)
 
 
 class NodeDownBody(ReasonBody):
@@ -66,6 +67,7 @@ class AnswerResponse(Message):
     replacement: str
     answer: str = Field(examples=["approve"])
     by: str
+    stated_name: IfSet[str | None] = None
 
 
 async def answer(
@@ -82,7 +84,29 @@ async def answer(
     With `question`, the id of the question that a page has shown, no other question accepts the answer.
     """
     found = await lookup.find(services, name)
-    argument = _argument(found, caller, update, body)
+    stated_name = caller.stated(body.by if isinstance(body, ReasonBody) else body.approver)
+    log = structlog.get_logger().bind(
+        answer=update,
+        choice=body.choice.value if isinstance(body, ResolveBody) else None,
+        by=caller.name,
+        stated_name=stated_name,
+        workflow_id=found.workflow_id,
+        run_id=found.run_id,
+        incident=_incident_of(found),
+    )
+    try:
+        argument = _argument(found, caller, stated_name, update, body)
+        await _send(services, found, caller, update, argument, question=question)
+    except Problem as problem:
+        log.warning("answer failed", status=problem.status, reason=problem.detail)
+        raise
+    log.info("answer accepted")
+    return AnswerResponse(replacement=found.run_id, answer=update, by=caller.name, stated_name=stated_name)
+
+
+async def _send(
+    services: Services, found: FoundRun, caller: Caller, update: str, argument: Input, *, question: str | None
+) -> None:
     if update == "approve" and await _requested_by(services, found) == caller.name:
         why = f"{caller.name} requested this {found.kind.noun}, so somebody else has to approve it"
         await _record_rejected(services, found, update, argument, why)
@@ -108,7 +132,14 @@ async def answer(
         unanswered = f"{error}, but a worker may still accept it; check the replacement before you retry"
         stall = await stalls.why_stalled(services.client, found.described) if found.described else None
         raise unavailable(Failure.of(unanswered, stall or "")) from None
-    return AnswerResponse(replacement=found.run_id, answer=update, by=caller.name)
+
+
+def _incident_of(found: FoundRun) -> str | None:
+    if found.details:
+        return found.details.replacement.incident
+    return (
+        found.described.typed_search_attributes.get(search_attributes.INCIDENT) if found.described else None
+    )
 
 
 def _last_answer(found: FoundRun) -> str:
@@ -120,19 +151,25 @@ def _last_answer(found: FoundRun) -> str:
     return ""
 
 
-def _argument(found: FoundRun, caller: Caller, update: str, body: ApprovalBody | ReasonBody) -> Input:
+def _argument(
+    found: FoundRun, caller: Caller, stated_name: str | None, update: str, body: ApprovalBody | ReasonBody
+) -> Input:
     if isinstance(body, ReasonBody):
-        return ARGUMENTS[update].model_validate(body.model_dump() | {"by": caller.name})
+        return ARGUMENTS[update].model_validate(
+            body.model_dump() | {"by": caller.name, "stated_name": stated_name}
+        )
     comment = body.comment or body.reason
     if update == "approve" and found.kind.approval_needs_name:
-        return RecoveryApproval(approver=caller.name, comment=comment, confirm=body.confirm or "")
+        return RecoveryApproval(
+            approver=caller.name, comment=comment, stated_name=stated_name, confirm=body.confirm or ""
+        )
     if update == "approve" and body.confirm is not None:
         raise Problem(
             422,
             "invalid-input",
             f"confirm approves a recovery, and {found.workflow_id} is a {found.kind.noun}",
         )
-    return Approval(approver=caller.name, comment=comment)
+    return Approval(approver=caller.name, comment=comment, stated_name=stated_name)
 
 
 async def _requested_by(services: Services, found: FoundRun) -> str | None:

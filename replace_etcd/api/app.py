@@ -1,5 +1,6 @@
 """Builds the API: its routes, its middleware, and one format for all errors."""
 
+from collections.abc import Callable
 from typing import Any
 
 from fastapi import FastAPI, Request
@@ -51,7 +52,7 @@ class _PublicJson(JSONResponse):
         return super().render(without_internal_fields(content))
 
 
-def build(services: Services) -> FastAPI:
+def build(services: Services, is_stopping: Callable[[], bool] = lambda: False) -> FastAPI:
     """The application, without FastAPI's documentation pages, which load scripts from other hosts."""
     app = FastAPI(
         title="replace-etcd",
@@ -62,8 +63,10 @@ def build(services: Services) -> FastAPI:
         openapi_url="/openapi.json",
         redirect_slashes=False,
         default_response_class=_PublicJson,
+        generate_unique_id_function=lambda route: route.name,  # generated clients name their methods after it
     )
     app.state.services = services
+    app.state.is_stopping = is_stopping
     app.state.sessions = Sessions(services.tokens, services.settings.session_hours, audit=services.audit)
     app.state.surveys = health.RecentSurveys()
     app.state.readiness = probes.ReadinessCheck(services)

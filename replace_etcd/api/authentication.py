@@ -35,6 +35,10 @@ class Caller:
         """Whether the token has one of these roles."""
         return bool(self.token.roles & set(roles))
 
+    def stated(self, name: str | None) -> str | None:
+        """Return the name in a request's body, unless that name only repeats the name of the token."""
+        return name if name and name != self.name else None
+
 
 async def authenticate(scope: Scope, tokens: TokenFile, sessions: Sessions) -> Caller | None:
     """The owner of the session or the token in the request; None if the request has neither.

@@ -42,13 +42,13 @@ class Payloads(BaseModel):
 
 
 @router.post("/decode", summary="Decrypt payloads of Temporal")
-async def decode(services: InjectedServices, _caller: Decrypter, body: Payloads) -> Payloads:
+async def decode_payloads(services: InjectedServices, _caller: Decrypter, body: Payloads) -> Payloads:
     """Payloads that are not encrypted are returned unchanged."""
     return _answer(await _codec(services).decode(body.read()))
 
 
 @router.post("/encode", summary="Encrypt payloads for Temporal")
-async def encode(services: InjectedServices, _caller: Decrypter, body: Payloads) -> Payloads:
+async def encode_payloads(services: InjectedServices, _caller: Decrypter, body: Payloads) -> Payloads:
     """Encrypts the input of workflows and updates that are sent with the Web UI or the `temporal` CLI."""
     return _answer(await _codec(services).encode(body.read()))
 

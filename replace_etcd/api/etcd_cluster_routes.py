@@ -34,7 +34,7 @@ class SurveyQuery(SurveyRequest):
 
 
 @router.get("", summary="List every etcd with its members' health, the most endangered first")
-async def listing(
+async def list_etcd_clusters(
     services: InjectedServices, _caller: Reader, query: Annotated[SurveyQuery, Query()]
 ) -> Survey:
     """The worker reads the health from Kubernetes for each request; hundreds of etcd clusters take some seconds.

@@ -12,6 +12,7 @@ from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from typing import Any
 
+import structlog
 from temporalio.client import Client
 from temporalio.service import RPCError
 
@@ -20,7 +21,7 @@ from replace_etcd.api.problems import Problem
 from replace_etcd.api.services import Services, temporal_errors
 from replace_etcd.audit.store import AuditUnavailable, KeyConflict, KeyEntry
 from replace_etcd.models import kinds
-from replace_etcd.models.audit import AuditEvent, EventKind
+from replace_etcd.models.audit import STATED_NAME, AuditEvent, EventKind
 from replace_etcd.runtime.polling import polls
 from replace_etcd.temporal import replacements, stalls
 from replace_etcd.temporal.admin_clusters import prefix_of
@@ -91,16 +92,27 @@ async def start(
     services: Services, request: replacements.Request, caller: Caller, key: Key | None
 ) -> StartResult:
     """Start the replacement, or find the run that this key has started; a refused start does not use up the key."""
+    stated_name = caller.stated(request.requested_by)
+    log = structlog.get_logger().bind(
+        purpose=kinds.of_request(request).purpose(request),
+        by=caller.name,
+        stated_name=stated_name,
+        user_cluster=request.user_cluster,
+        incident=request.incident,
+    )
     fields = replacements.payload(request) | {"requested_by": caller.name}
     request = type(request).model_validate(fields)
     try:
         started = await _start_once(services, request, key)
-    except Problem:
+    except Problem as problem:
         services.metrics.starts.labels("refused").inc()
+        log.warning("start failed", status=problem.status, reason=problem.detail)
         raise
     services.metrics.starts.labels("repeated" if started.repeated else "started").inc()
+    event = "start repeated" if started.repeated else "start accepted"
+    log.info(event, workflow_id=started.workflow_id, run_id=started.run_id)
     if not started.repeated:
-        await _record_request(services, request, caller, key, started)
+        await _record_request(services, request, stated_name, key, started)
     return started
 
 
@@ -221,9 +233,18 @@ async def _find_older_run(services: Services, workflow_id: str, key: Key) -> str
 
 
 async def _record_request(
-    services: Services, request: replacements.Request, caller: Caller, key: Key | None, started: StartResult
+    services: Services,
+    request: replacements.Request,
+    stated_name: str | None,
+    key: Key | None,
+    started: StartResult,
 ) -> None:
     """Record the request in the audit, so that the run is listed even before a worker picks it up."""
+    data = {
+        "by": request.requested_by,
+        "key": key.text if key else None,
+        "request": replacements.payload(request),
+    }
     event = AuditEvent(
         run_id=started.run_id,
         workflow_id=started.workflow_id,
@@ -234,6 +255,6 @@ async def _record_request(
         replica=request.failed_replica,
         incident=request.incident,
         admin_cluster=services.admin_cluster,
-        data={"by": caller.name, "key": key.text if key else None, "request": replacements.payload(request)},
+        data=data | ({STATED_NAME: stated_name} if stated_name else {}),
     )
     await services.try_to_store("a request is not in the audit", lambda store: store.append([event]))

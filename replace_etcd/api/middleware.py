@@ -101,7 +101,8 @@ class ApiMiddleware:
         response = _Response(send, self._settings)
         started = time.monotonic()
         try:
-            async with asyncio.timeout(self._settings.request_seconds):
+            async with asyncio.timeout(self._settings.request_seconds) as limit:
+                scope.setdefault("state", {})["time_limit"] = limit  # a route that waits extends it
                 await self._handle(scope, receive, response)
         except Problem as problem:
             await response.send_problem(problem, scope, receive)
@@ -132,7 +133,7 @@ class ApiMiddleware:
     async def _admit(self, scope: Scope) -> None:
         """Authenticate the request and apply the rate limit: per token, or per address if there is no valid token."""
         caller = await authenticate(scope, self._tokens, self._sessions)
-        scope.setdefault("state", {})["caller"] = caller
+        scope["state"]["caller"] = caller
         seconds = self._seconds_to_wait(caller, scope)
         if seconds and scope["path"] != ALIVE:
             why = f"too many requests; try again in {seconds} s"

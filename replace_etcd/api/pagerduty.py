@@ -194,7 +194,7 @@ def read_secrets(path: Path) -> list[str]:
     summary="Incidents of PagerDuty (webhooks v3)",
     openapi_extra=alerts.body_of(PagerDutyWebhook, required=False),
 )
-async def from_pagerduty(
+async def receive_pagerduty_incident(
     services: InjectedServices,
     request: Request,
     x_pagerduty_signature: Annotated[

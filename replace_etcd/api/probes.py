@@ -96,7 +96,7 @@ router = APIRouter(tags=["probes"], responses=documented(429))
 
 
 @router.get("/healthz", summary="Whether the process is alive")
-async def healthz() -> dict[str, str]:
+async def check_liveness() -> dict[str, str]:
     """Checks no dependency, because restarting the API would not repair a dependency."""
     return {"status": "ok"}
 
@@ -106,7 +106,7 @@ async def healthz() -> dict[str, str]:
     summary="Whether a replacement could start and make progress",
     responses={503: {"model": Readiness, "description": "a dependency is not available"}},
 )
-async def readyz(request: Request, response: Response) -> Readiness:
+async def check_readiness(request: Request, response: Response) -> Readiness:
     """The API is ready if Temporal answers, a worker polls its task queue, and the audit database answers.
 
     The field `audit` also says if the API or a worker cannot write to that database. Runs continue without it.
@@ -117,6 +117,6 @@ async def readyz(request: Request, response: Response) -> Readiness:
 
 
 @router.get("/metrics", summary="Metrics for Prometheus", response_class=Response)
-async def metrics(services: InjectedServices) -> Response:
+async def get_metrics(services: InjectedServices) -> Response:
     """The metrics contain no names of namespaces, tokens or people."""
     return services.metrics.response()

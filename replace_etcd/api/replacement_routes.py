@@ -4,7 +4,7 @@ from datetime import UTC, datetime
 from functools import partial
 from typing import Annotated, Any
 
-from fastapi import APIRouter, Body, Depends, Header, Path, Query, Response
+from fastapi import APIRouter, Body, Depends, Header, Path, Query, Request, Response
 from pydantic import AfterValidator, BeforeValidator, Field, StringConstraints
 
 from replace_etcd.api import answer_routes as answers
@@ -13,11 +13,11 @@ from replace_etcd.api.answer_routes import AnswerResponse, ApprovalBody, NodeDow
 from replace_etcd.api.authentication import BEARER_TOKEN, Approver, Caller, Operator, Reader, Starter
 from replace_etcd.api.problems import documented
 from replace_etcd.api.services import InjectedServices, Services
-from replace_etcd.api.state import ReplacementState, state_of
+from replace_etcd.api.state import ReplacementState, next_state
 from replace_etcd.audit.summary import SummarisedDetails, with_summary
 from replace_etcd.audit.views import Filters, Page
 from replace_etcd.models import BUILT_AT_ONCE, Input, Message
-from replace_etcd.models.durations import with_its_day
+from replace_etcd.models.durations import Seconds, with_its_day
 from replace_etcd.models.recovery import RecoveryRequest
 from replace_etcd.models.request import DNS_LABEL, FreeText, ReplacementRequest, ReplicaName
 from replace_etcd.models.result import Outcome
@@ -71,6 +71,11 @@ Moment = Annotated[datetime, AfterValidator(_in_utc)]
 _LABEL = DNS_LABEL.strip("^$")
 EtcdName = Annotated[str, StringConstraints(pattern=f"^{_LABEL}(/{_LABEL})?$", max_length=127)]
 Cursor = Annotated[str, StringConstraints(pattern=r"^[A-Za-z0-9_-]{1,200}$")]
+Wait = Annotated[Seconds, Query(ge=0, le=60, description="seconds to wait for the next change")]
+After = Annotated[
+    str | None,
+    Query(max_length=100, description="the version that you have seen; by default the present one"),
+]
 IdempotencyKey = Annotated[
     str | None,
     Header(
@@ -171,14 +176,17 @@ START_RESPONSES: dict[int | str, dict[str, Any]] = {
 @router.post(
     "", status_code=202, summary="Start a replacement, or make a plan (dry_run)", responses=START_RESPONSES
 )
-async def start(
+async def start_replacement(
     services: InjectedServices,
     caller: Starter,
     request: Annotated[StartRequest, Body(openapi_examples=START_EXAMPLES)],
     response: Response,
     idempotency_key: IdempotencyKey = None,
 ) -> StartResponse:
-    """`requested_by` is always the name of the token; Location is the URL of the replacement."""
+    """The requester is the name of the token, and `requested_by` is kept as a stated name.
+
+    Location is the URL of the replacement.
+    """
     chosen = services.of(request.admin_cluster)
     return await start_run(chosen, caller, request.replacement, response, idempotency_key)
 
@@ -231,25 +239,38 @@ async def start_run(
 
 
 @router.get("", summary="List replacements, the newest first")
-async def listing(services: InjectedServices, _caller: Reader, query: Annotated[ListQuery, Query()]) -> Page:
+async def list_replacements(
+    services: InjectedServices, _caller: Reader, query: Annotated[ListQuery, Query()]
+) -> Page:
     """The list comes from the audit. A replacement without `outcome` is running, or its end is not recorded yet."""
     return await lookup.list_page(services, query.filters, query.limit, query.cursor)
 
 
 @router.get("/{id}", summary="Show the state of a replacement", responses=documented(404))
-async def show(services: InjectedServices, _caller: Reader, id: Id) -> ReplacementState:
-    """The state comes from Temporal while the replacement runs, and afterwards from the audit."""
-    return await state_of(services, id)
+async def get_replacement(
+    request: Request, services: InjectedServices, _caller: Reader, id: Id, wait: Wait = 0, after: After = None
+) -> ReplacementState:
+    """The state comes from Temporal while the replacement runs, and afterwards from the audit.
+
+    With `wait`, the response comes as soon as the `version` of the state has changed, or the run has ended.
+    """
+
+    async def is_over() -> bool:
+        return request.app.state.is_stopping() or await request.is_disconnected()
+
+    limit = request.state.time_limit
+    limit.reschedule(limit.when() + wait)
+    return await next_state(services, id, after, wait, is_over)
 
 
 @router.get("/{id}/audit", summary="Show the audit of a replacement", responses=documented(404))
-async def audit(services: InjectedServices, _caller: Reader, id: Id) -> SummarisedDetails:
+async def get_replacement_audit(services: InjectedServices, _caller: Reader, id: Id) -> SummarisedDetails:
     """Who requested and approved the replacement, each plan, each step with its evidence, and every event."""
     return with_summary(await lookup.find_details(services, id))
 
 
 @answer_route("/{id}/approve", summary="Approve a replacement that waits for approval")
-async def approve(
+async def approve_replacement(
     services: InjectedServices, caller: Approver, id: Id, verdict: ApprovalBody | None = None
 ) -> AnswerResponse:
     """The token that requested the replacement may not approve it, and gets a 403. A recovery needs `confirm`."""
@@ -257,7 +278,7 @@ async def approve(
 
 
 @answer_route("/{id}/decline", summary="Decline a replacement that waits for approval")
-async def decline(
+async def decline_replacement(
     services: InjectedServices, caller: Approver, id: Id, verdict: ApprovalBody | None = None
 ) -> AnswerResponse:
     """The replacement ends, and nothing is changed."""
@@ -265,7 +286,7 @@ async def decline(
 
 
 @answer_route("/{id}/resolve", summary="Decide how a held replacement continues")
-async def resolve(
+async def resolve_replacement(
     services: InjectedServices, caller: Operator, id: Id, decision: ResolveBody
 ) -> AnswerResponse:
     """`retry` repeats the checks and continues.
@@ -276,7 +297,7 @@ async def resolve(
 
 
 @answer_route("/{id}/abort", summary="Stop a replacement")
-async def abort(
+async def abort_replacement(
     services: InjectedServices, caller: Operator, id: Id, reason: ReasonBody | None = None
 ) -> AnswerResponse:
     """Before the member is removed, all changes are rolled back; after that, the replacement is finished first."""

@@ -58,7 +58,8 @@ async def serve(settings: ApiSettings, shared: Settings) -> None:
             _task_queues(settings, shared),
         )
         server = _Server(config, settings.max_connections)
-        config.app = ConnectionLimit(application.build(services), services, server.is_full)
+        app = application.build(services, lambda: server.should_exit)
+        config.app = ConnectionLimit(app, services, server.is_full)
         for number in (signal.SIGTERM, signal.SIGINT):
             asyncio.get_running_loop().add_signal_handler(number, server.handle_exit, number, None)
         await server.serve(sockets=listeners)

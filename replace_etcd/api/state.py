@@ -1,19 +1,26 @@
-"""The state of one run as the API's JSON."""
+"""The state of one run as the API's JSON, and the wait for its next change."""
 
+import asyncio
+import hashlib
+import time
+from collections.abc import Awaitable, Callable
 from datetime import datetime
 
-from pydantic import Field
+from pydantic import Field, computed_field
 
 from replace_etcd.api import lookup
-from replace_etcd.api.services import Services
-from replace_etcd.models import Message
+from replace_etcd.api.services import Services, temporal_errors
+from replace_etcd.models import IfSet, Message
 from replace_etcd.models.cluster_identity import ClusterIdentity
+from replace_etcd.models.etcd_diagnosis import EtcdDiagnosis
 from replace_etcd.models.plan import Check, DrainedPod
 from replace_etcd.models.result import Outcome, ReplacementResult, Step
+from replace_etcd.runs.view import FoundRun
 from replace_etcd.temporal import replacements
 
 OF_THE_WORK = ("outcome", "reason", "steps", "cluster", "verdicts", "actions", "drained")
 ONLY_FROM_A_WORKER = ("current", "waiting_for", "choices", "deadline")
+POLL_SECONDS = 0.5
 
 
 class ReplacementState(Message):
@@ -26,6 +33,8 @@ class ReplacementState(Message):
     incident: str | None = None
     requested_by: str | None = None
     approved_by: str | None = None
+    stated_requester: IfSet[str | None] = None
+    stated_approver: IfSet[str | None] = None
     running: bool
     worker: bool | None = Field(
         default=None,
@@ -49,6 +58,9 @@ class ReplacementState(Message):
     cluster: ClusterIdentity | None = Field(
         default=None, exclude_if=lambda cluster: not cluster, description="the Kubernetes cluster of the plan"
     )
+    diagnosis: IfSet[EtcdDiagnosis | None] = Field(
+        default=None, description="what the first plan has found to be broken"
+    )
     verdicts: list[Check] = []
     actions: list[str] = Field(default=[], description="what the plan does, in this order")
     drained: list[DrainedPod] = Field(default=[], description="pods of the node, and whether each is evicted")
@@ -60,12 +72,47 @@ class ReplacementState(Message):
         description="only of a recovery: restore, undo or delete_old_data",
     )
 
+    @computed_field  # type: ignore[prop-decorator]
+    @property
+    def version(self) -> str:
+        """Changes with the phase, with each question, with `worker`, and at the end; not with each step."""
+        parts = (self.id, self.running, self.worker, self.phase, self.waiting_for, self.deadline)
+        return hashlib.sha256(" ".join(map(str, parts)).encode()).hexdigest()[:16]
 
-async def state_of(services: Services, name: str) -> ReplacementState:
-    """The state of the run with this name. A running run has a progress only while a worker reports it."""
+
+async def next_state(
+    services: Services, name: str, after: str | None, seconds: float, is_over: Callable[[], Awaitable[bool]]
+) -> ReplacementState:
+    """The state of a run once it has ended or left the version `after`, by default its present version.
+
+    After `seconds`, or if the wait `is_over`, the state is returned unchanged. Meanwhile only Temporal is polled: the
+    worker and the audit are asked when the run's history has grown.
+    """
+    deadline = time.monotonic() + seconds
     found = await lookup.find(services, name)
+    state = await _state_of(services, found)
+    after = after or state.version
+    while state.running and state.version == after and time.monotonic() < deadline and not await is_over():
+        await asyncio.sleep(POLL_SECONDS)
+        # A worker that ends or returns writes no event.
+        if time.monotonic() >= deadline or not state.worker or await _has_new_events(services, found):
+            found = await lookup.find(services, found.run_id)  # `name` may stand for a newer run by now
+            state = await _state_of(services, found)
+    return state
+
+
+async def _has_new_events(services: Services, found: FoundRun) -> bool:
+    assert found.described is not None  # noqa: S101 - Temporal has said that the run is running
+    async with temporal_errors():
+        now = await found.handle(services.client).describe()
+    return (now.run_id, now.history_length) != (found.described.run_id, found.described.history_length)
+
+
+async def _state_of(services: Services, found: FoundRun) -> ReplacementState:
+    """A running run has a progress only while a worker reports it."""
     run = await lookup.read(services, found)
     fields = run.view.model_dump() | {"steps": [], "phase": run.phase, "result": run.result}
+    fields["diagnosis"] = run.progress.diagnosis
     if run.is_live or not found.is_running:
         names = (*OF_THE_WORK, *ONLY_FROM_A_WORKER) if run.is_live else OF_THE_WORK
         fields |= {each: getattr(run.progress, each) for each in names}

@@ -164,7 +164,7 @@ def _has(*conditions: ColumnElement[bool]) -> ColumnElement[bool]:
 def _names(person: str) -> ColumnElement[bool]:
     """The SQL condition that an event is this person's request or answer. Free text has escaped quotes."""
     named = json.dumps(person, ensure_ascii=False)  # as in `chain.canonical`
-    fields = (f'"{field}":{named}' for field in ("requested_by", "started_by", "by"))
+    fields = (f'"{field}":{named}' for field in ("requested_by", "started_by", "by", "stated_name"))
     return or_(*(events.c.body.icontains(field, autoescape=True) for field in fields))
 
 

@@ -7,8 +7,8 @@ from typing import Any
 
 from pydantic import Field, ValidationError, field_serializer
 
-from replace_etcd.models import Input, Message, kinds
-from replace_etcd.models.audit import ANSWERS, CHANNEL, VERIFIED, AuditEvent, EventKind
+from replace_etcd.models import IfSet, Input, Message, kinds
+from replace_etcd.models.audit import ANSWERS, CHANNEL, STATED_NAME, VERIFIED, AuditEvent, EventKind
 from replace_etcd.models.etcd_diagnosis import EtcdDiagnosis
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.notice import event_in_words, subject_in_words
@@ -80,6 +80,9 @@ class ReplacementView(Message):
     """`web_page`, `http_api`, `command_line`, `temporal_update` or `temporal_signal`."""
     approval_verified: bool | None = Field(default=None, exclude_if=lambda is_verified: is_verified is None)
     """Whether the approver has presented a token; None without an approval, or if that is not recorded."""
+    stated_requester: IfSet[str | None] = None
+    stated_approver: IfSet[str | None] = None
+    """The people for whom a bot says that it has requested or approved the run. Nobody verifies these names."""
     procedure: str = Field(default="", exclude_if=lambda name: not name)
     """Set only for a recovery whose plan has chosen a procedure, such as `free-space` or `add-members`."""
     running_at: datetime | None = Field(default=None, exclude=True)
@@ -239,6 +242,8 @@ def view_of(events: Sequence[AuditEvent]) -> ReplacementView:
         requester_verified=at_api is not None and at_api.data.get("by") == requested_by,
         approval_channel=approved.data.get(CHANNEL, "") if approved else "",
         approval_verified=approved.data.get(VERIFIED) if approved else None,
+        stated_requester=at_api.data.get(STATED_NAME) if at_api else None,
+        stated_approver=approved.data.get(STATED_NAME) if approved else None,
         procedure=procedure_of_recovery(events),
         running_at=answered.at if answered else None,
     )

@@ -50,6 +50,8 @@ SENT_AS = "sent_as"
 """The key in `data` for the ID of an answer's update. The stored event has `CHANNEL` and `VERIFIED` instead."""
 CHANNEL = "channel"
 VERIFIED = "verified"
+STATED_NAME = "stated_name"
+"""The key in `data` for the person in whose name the owner of a token has sent a request or an answer."""
 IN_PARENT = "in_parent"
 """The key in `data` for the workflow ID of the fleet, if a child runs on the fleet's approval."""
 

@@ -9,7 +9,7 @@ import re
 import secrets
 from enum import StrEnum
 
-from replace_etcd.models.audit import CHANNEL, VERIFIED, AuditEvent
+from replace_etcd.models.audit import CHANNEL, STATED_NAME, VERIFIED, AuditEvent
 
 AS_SIGNAL = "signal"
 """Used in place of an update ID for an answer that was sent as a signal."""
@@ -56,4 +56,9 @@ def provenance_of(answer: AuditEvent) -> str:
     if not (channel := answer.data.get(CHANNEL)):
         return ""
     trust = "name verified by a token" if answer.data.get(VERIFIED) else "name only stated"
-    return f"{_IN_WORDS.get(channel, f'through {channel}')}, {trust}"
+    return f"{_IN_WORDS.get(channel, f'through {channel}')}, {trust}{on_behalf(answer.data.get(STATED_NAME))}"
+
+
+def on_behalf(stated_name: str | None) -> str:
+    """Return the words that follow the verified name of a bot which has named a person; empty without such a name."""
+    return f"; on behalf of {stated_name}, name only stated" if stated_name else ""

@@ -16,7 +16,7 @@ from pydantic import (
     model_serializer,
 )
 
-from replace_etcd.models import Input
+from replace_etcd.models import IfSet, Input
 from replace_etcd.models.durations import WithUnits
 
 # Names of namespaces and pods are DNS labels (https://kubernetes.io/docs/concepts/overview/working-with-objects/names/).
@@ -195,11 +195,16 @@ class ReplacementRequest(WithPdbMode):
         return self.procedure or Procedure.AUTO
 
 
+StatedName = IfSet[Who | None]
+"""The person for whom a token's owner, such as a bot, says that it answers. Nobody verifies that name."""
+
+
 class Approval(Input):
     """The argument of the updates `approve` and `decline`."""
 
     approver: Who = Field(validation_alias=AliasChoices("approver", "by"))
     comment: FreeText = Field(default="", validation_alias=AliasChoices("comment", "reason"))
+    stated_name: StatedName = None
 
 
 class Choice(StrEnum):
@@ -215,6 +220,7 @@ class Resolution(Input):
     choice: Choice
     by: Who = Field(validation_alias=AliasChoices("by", "approver"))
     reason: FreeText = ""
+    stated_name: StatedName = None
 
 
 class SignedReason(Input):
@@ -222,6 +228,7 @@ class SignedReason(Input):
 
     by: Who = Field(validation_alias=AliasChoices("by", "approver"))
     reason: FreeText = ""
+    stated_name: StatedName = None
 
 
 class NodeDown(SignedReason):

@@ -50,7 +50,7 @@ def _replacement_of(plan: RunView) -> ReplacementRequest | None:
         return None
     # The request fixes the replica but not its node: a run may move the pod, and would then refuse its own result.
     shown = {"failed_replica": target.replica, "require_approval": True}
-    asked = {name: value for name, value in plan.request.items() if name != "dry_run"}
+    asked = {name: value for name, value in plan.request.items() if name not in ("dry_run", "requested_by")}
     if asked.get("new_volume") and not asked.get("only_if_failed"):
         del shown["failed_replica"]  # with its name, the member would move even if it has recovered
     return ReplacementRequest.model_validate(asked | shown)
