@@ -73,6 +73,8 @@ class Fuzzer:
     def _send(self, case: Any, session: Any) -> None:
         if "id" in case.path_parameters and self.seen.total() % 2:
             case.path_parameters["id"] = self._known
+            if "wait" in (case.query or {}):
+                case.query["wait"] = 0.1  # the known run does not change
         answer = case.call(headers=self._headers, session=session)
         self.seen[answer.status_code] += 1
         assert answer.status_code < 500, f"{case.as_curl_command()}: {answer.text}"

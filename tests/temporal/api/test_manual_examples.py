@@ -5,10 +5,12 @@ import json
 import os
 import re
 import shlex
+import textwrap
 
 import pytest
 
 from lab.binaries import temporal_program
+from replace_etcd.temporal import service
 from tests.support.clients.api import standing, working
 from tests.support.repository.documents import CODE_BLOCK, MANUAL, ROOT, page, samples_of
 from tests.support.scripted.holds import waiting
@@ -118,3 +120,16 @@ async def test_temporal_cli_starts_a_recovery_that_waits(client, script, user_cl
         await paste(approval)
         result = await asyncio.wait_for(run.result(), 60)
     assert (result["outcome"], result["approved_by"]) == ("recovered", "alice")
+
+
+@pytest.mark.tier("ci")
+async def test_uninstalling_pauses_and_deletes_the_schedule(client, script, paste):
+    text = textwrap.dedent("".join(re.findall(r"(?ms)^   ```sh\n.*?```\n", page("team/install"))))
+    name = service.schedule_id(script.queue)
+    pause, delete = (line.replace(service.SCHEDULE, name) for line in commands(text, "temporal schedule"))
+    await service.ensure_schedule(client, script.queue, 86_400, script.queue)
+    await paste(pause)
+    await service.ensure_schedule(client, script.queue, 86_400, script.queue)  # a worker restarts
+    assert (await client.get_schedule_handle(name).describe()).schedule.state.paused
+    await paste(delete)
+    assert not await service.has_schedule(client, script.queue)

@@ -19,6 +19,7 @@ from replace_etcd.temporal import replacements, requirements, service, upkeep
 from tests.support.temporal.guarded_temporal import ONE_NAMESPACE_MAY_NOT, guarded
 from tests.support.temporal.servers import running
 from tests.support.waiting import until
+from tests.unit.snapshot.test_retention import OURS, Cluster, aged
 
 AT_ONCE = {
     "system.namespaceCacheRefreshInterval": "100ms",
@@ -98,11 +99,11 @@ async def until_complete(client):
 
 
 @asynccontextmanager
-async def serving(client):
+async def serving(client, settings=SETTINGS, cluster=None):
     """Run the worker without a Kubernetes cluster, and yield its log."""
     stop = asyncio.Event()
     with capture_logs() as log:
-        task = asyncio.create_task(worker.serve(client, None, SETTINGS, stop))
+        task = asyncio.create_task(worker.serve(client, cluster, settings, stop))
 
         async def is_ready():
             return task.done() or events(log, "worker ready")
@@ -130,6 +131,18 @@ async def test_search_attribute_and_schedule_are_restored(client, checks):
         await client.get_schedule_handle(service.SCHEDULE).delete()
         await after_two_restores(checks)
         await until_complete(client)
+
+
+async def test_worker_deletes_old_snapshots(client, tmp_path):
+    old = aged(tmp_path / "finished" / f"{OURS}.db", 2)
+    settings = SETTINGS.model_copy(update={"snapshot_dir": tmp_path, "keep_snapshots_seconds": 86_400})
+    async with serving(client, settings, Cluster()) as log:
+
+        async def is_logged():
+            return events(log, "old snapshot deleted")
+
+        await until(is_logged)
+    assert not old.exists()
 
 
 class Calls(list):
