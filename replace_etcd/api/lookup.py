@@ -5,7 +5,8 @@ Temporal, because only Temporal knows whether it is still running.
 """
 
 import asyncio
-from collections.abc import Callable
+import re
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from http import HTTPStatus
 from typing import TypeVar
@@ -15,7 +16,7 @@ from temporalio.service import RPCError
 
 from replace_etcd.api.problems import Problem, not_found, unavailable
 from replace_etcd.api.services import Services, temporal_errors
-from replace_etcd.audit.store import AuditStore, BadCursor
+from replace_etcd.audit.store import AuditStore, AuditUnavailable, BadCursor
 from replace_etcd.audit.views import Filters, Page, ReplacementDetails
 from replace_etcd.models import kinds
 from replace_etcd.models.failure import Failure
@@ -24,6 +25,7 @@ from replace_etcd.temporal import any_id, replacements, upgrades
 
 T = TypeVar("T")
 UUID = any_id.UUID
+SHORT_ID = re.compile(r"[0-9a-f]{4}[-0-9a-f]{0,31}", re.IGNORECASE)
 TEMPORAL_TIMEOUT_SECONDS = 5.0 + any_id.TIMEOUT.total_seconds()
 SHOW_SECONDS = 10.0
 
@@ -49,6 +51,24 @@ async def filtered(services: Services, filters: Filters, question: Callable[[Aud
 def is_user_cluster(name: str) -> bool:
     """Whether a name can be a user cluster. A UUID is a run id or a workflow id."""
     return replacements.is_user_cluster(name) and not UUID.fullmatch(name)
+
+
+async def whole_id(services: Services, name: str) -> str:
+    """The id of the run that begins with `name`, as lists shorten it; else `name`. A namespace with runs prevails."""
+
+    def matches(store: AuditStore) -> Sequence[str]:
+        if store.list(Filters(user_cluster=name, plans=True), limit=1).items:
+            return []
+        return [found] if (found := store.find(name)) else store.runs_beginning_with(name)
+
+    try:
+        found = await services.audit.ask(matches) if SHORT_ID.fullmatch(name) else []
+    except AuditUnavailable:  # Temporal may still know a namespace with this name
+        return name
+    if len(found) > 1:
+        several = f"the ids of several runs begin with {name}; name one of these: {', '.join(found)}"
+        raise Problem(422, "invalid-input", several)
+    return found[0] if found else name
 
 
 async def find_details(services: Services, name: str) -> ReplacementDetails:

@@ -46,7 +46,7 @@ AdminCluster = Annotated[
 ]
 
 
-async def _id_in_admin_cluster(
+async def id_in_admin_cluster(
     services: InjectedServices, id: PathId, admin_cluster: AdminCluster = None
 ) -> str:
     """Turn a user cluster into `ADMIN_CLUSTER/USER_CLUSTER` if its admin cluster is named; ids stay as they are."""
@@ -56,7 +56,7 @@ async def _id_in_admin_cluster(
     return f"{chosen}/{id}" if chosen else id
 
 
-Id = Annotated[str, Depends(_id_in_admin_cluster)]
+Id = Annotated[str, Depends(id_in_admin_cluster)]
 
 
 def _in_utc(moment: datetime) -> datetime:

@@ -19,6 +19,7 @@ TOP = 26.0
 THINNEST = 3.0
 LONGEST_GAP = 0.12  # as a fraction of the time that all steps took; longer gaps are shortened
 GAP_WIDTH = 46.0
+LABEL_WIDTH = 64.0
 NO_ANSWERS = (EventKind.REJECTED, EventKind.ALERT)  # these events do not end a wait
 TICK_SECONDS = (1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 900, 1800, 3600, 7200, 21600, 43200, 86400)
 
@@ -103,14 +104,16 @@ class _Scale:
     def ticks(self) -> list[Tick]:
         """At most eight marks, and one in the middle of each gap."""
         step = next((seconds for seconds in TICK_SECONDS if self.seconds_shown / seconds <= 7), 7 * 86400)
-        found = []
+        found: list[Tick] = []
         offset = 0.0
         total = (self._end - self._begin).total_seconds()
         while offset <= total:
             moment = self._begin + timedelta(seconds=offset)
             gap = next((until for since, until in self.gaps if since < moment < until), None)
             if gap is None:
-                found.append(Tick(self.x(moment), f"+{lasted(offset)}"))
+                if not found or self.x(moment) - found[-1].x >= LABEL_WIDTH:
+                    minutes, seconds = divmod(int(offset), 60)  # `lasted` rounds, and would repeat a label
+                    found.append(Tick(self.x(moment), f"+{minutes // 60}:{minutes % 60:02}:{seconds:02}"))
                 offset += step
             else:
                 offset = ((gap - self._begin).total_seconds() // step + 1) * step

@@ -92,7 +92,7 @@ class Entry:
             self,
             names,
             self.marks | evidence.marks,
-            self.conclusion and self.conclusion.format(fate=_fate_of_data(case.member)),
+            self.conclusion and self.conclusion.format_map(names | {"fate": _fate_of_data(case.member)}),
         )
 
 

@@ -60,11 +60,18 @@ def changes_of(plan: Plan) -> list[str]:
     changes += [f"replace {each.replica} in the same way" for each in target.other_members]
     duration = estimates(plan.target_for_steps(target).database_bytes, "the new member is a voter")
     return [
+        *_waiting_for_node(target),
         *changes,
         target.procedure.describe_temporary_changes(target),
         *_no_rollout(plan, target),
         *duration,
     ]
+
+
+def _waiting_for_node(target: ReplacementTarget) -> list[str]:
+    if target.needs_dead_node:
+        return [f"wait until {target.node} is Ready again, because {target.replica} cannot leave that node"]
+    return []
 
 
 def _no_rollout(plan: Plan, target: ReplacementTarget) -> list[str]:

@@ -228,6 +228,11 @@ class NodeFailurePart(Message):
         """Whether the replica gets a new volume although its node works. Its pod then stays until the removal."""
         return bool(self.volume_to_leave) and self.node_ready
 
+    @property
+    def needs_dead_node(self) -> bool:
+        """Whether the run can only wait for the node to return, and so accepts no confirmation that it is off."""
+        return not (self.node_ready or self.volume_can_move or self.volume_to_leave)
+
 
 class LeftoversPart(Message):
     """What an unfinished replacement, or a runbook that a person left half done, has left in the cluster."""

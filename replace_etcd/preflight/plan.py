@@ -16,6 +16,7 @@ from replace_etcd.preflight.facts import Placement
 from replace_etcd.preflight.members import snapshot_copy
 from replace_etcd.preflight.members.cause import diagnosis_for_move
 from replace_etcd.preflight.members.isolated_start import diagnosis_after_trial
+from replace_etcd.preflight.pods.placement import without_confirmation
 from replace_etcd.preflight.stages.closed_namespace import refuse_closed_namespace
 from replace_etcd.preflight.stages.full_volume import name_files_of_full_volume
 from replace_etcd.preflight.stages.members import Unidentified, examine_members
@@ -64,7 +65,7 @@ async def _plan_for(attempt: PreflightAttempt, objects: ExaminedObjects) -> Plan
             return await _refused(attempt, objects, etcd, checks)
 
         placement, verdicts = await examine_old_pod(attempt, objects, etcd, site)
-        checks += verdicts
+        checks = without_confirmation(checks, site.node, placement) + verdicts
         start, verdicts = await examine_successor(
             attempt, objects, etcd, site, placement, is_refused=any_refusal(checks)
         )

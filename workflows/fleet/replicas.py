@@ -263,7 +263,7 @@ class FailedReplicas:
             return Refusal.by(plan.refusals)
         if self.request.node not in (None, target.node):
             return Failure(cause=f"{target.replica} is on {target.node}, not on {self.request.node}")
-        if not target.node_ready and not target.volume_can_move and not target.volume_to_leave:
+        if target.needs_dead_node:
             otherwise = "" if target.pod_volume else "if the node is lost, start again with --new-volume"
             return Failure(
                 cause=f"volume {target.data_volume} is bound to {target.node}, which is not Ready",

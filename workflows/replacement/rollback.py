@@ -147,7 +147,7 @@ class Rollback(Holds):
 
     async def _hold_for_node(self, target: ReplacementTarget, limits: Limits) -> NodeDown | None:
         choices = [*RESOLVE, "abort"]
-        if target.volume_can_move or target.volume_to_leave:
+        if not target.needs_dead_node:
             choices.append("confirm_node_down")
         return await self.confirm_nodes_off(limits, dead_node(target), choices)
 

@@ -14,11 +14,12 @@ from pydantic import Field
 from replace_etcd.api import lookup
 from replace_etcd.api.authentication import Reader
 from replace_etcd.api.problems import Problem
-from replace_etcd.api.replacement_routes import Id, ListQuery
+from replace_etcd.api.replacement_routes import ListQuery
 from replace_etcd.api.services import InjectedServices, Services
 from replace_etcd.api.site.forms import validated
 from replace_etcd.api.site.refused_runs import states_of_refused
 from replace_etcd.api.site.render import HEADERS, page, wants_page
+from replace_etcd.api.site.run_pages import PageId
 from replace_etcd.audit.page import contents_of, replacement_page
 from replace_etcd.audit.spreadsheet import BYTE_ORDER_MARK, write_csv
 from replace_etcd.audit.views import Filters
@@ -73,13 +74,13 @@ async def _table(services: Services, filters: Filters) -> Response:
 
 
 @router.get("/{id}/audit")
-async def audit_page(request: Request, services: InjectedServices, _caller: Reader, id: Id) -> Response:
+async def audit_page(request: Request, services: InjectedServices, _caller: Reader, id: PageId) -> Response:
     """Everything that the audit has of one run: the page that `audit show --html` exports."""
     return page(request, "replacement.html", **contents_of(await lookup.find_details(services, id)))
 
 
 @router.get("/{id}/audit.html")
-async def audit_file(services: InjectedServices, _caller: Reader, id: Id) -> Response:
+async def audit_file(services: InjectedServices, _caller: Reader, id: PageId) -> Response:
     """The same page as a self-contained file."""
     details = await lookup.find_details(services, id)
     name = f"post-mortem-{quote(details.replacement.run_id, safe='')}.html"

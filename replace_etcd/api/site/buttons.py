@@ -74,6 +74,19 @@ def _button(run: RunView, caller: Caller, choice: str) -> Button:
     return Button(choice, kind, meaning, typed, obstacle)
 
 
+def whose_answer(run: RunView) -> str:
+    """The sentence that says who can let a waiting run continue."""
+    choices = run.progress.choices
+    if "approve" in choices:
+        other = f", other than {run.view.requested_by}" if run.view.requested_by else ""
+        return f"Needs the approval of somebody with the role {' or '.join(APPROVERS)}{other}."
+    can_retry = "resolve retry" in choices
+    needs = f"Needs the answer of somebody with the role {' or '.join(OPERATORS if can_retry else APPROVERS)}"
+    if can_retry and "confirm_node_down" in choices:
+        return f"{needs}; only the role {' or '.join(APPROVERS)} can confirm that the machine is off."
+    return f"{needs}."
+
+
 def missing_role(caller: Caller, *roles: Role) -> str:
     """The sentence for a person who has none of these roles; otherwise empty."""
     return "" if caller.has(*roles) else f"Your token lacks the role {' or '.join(roles)}."

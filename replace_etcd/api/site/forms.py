@@ -56,6 +56,11 @@ SessionForm = Annotated[dict[str, str], Depends(_session_form)]
 """The fields of a form that was shown in the sender's session."""
 
 
+def why_of(form: dict[str, str]) -> dict[str, str]:
+    """The reason and the incident of a form that starts a run, as far as they were typed."""
+    return {name: text for name in ("reason", "incident") if (text := form.get(name, "").strip())}
+
+
 def validated(kind: type[InputT], **fields: object) -> InputT:
     """The model with these fields of a form; 422 if one is invalid."""
     try:

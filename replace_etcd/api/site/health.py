@@ -1,6 +1,7 @@
 """`/etcd-clusters`: the health of every etcd as a page; and the recent surveys that the first page shows."""
 
 import asyncio
+import hashlib
 import time
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
@@ -14,7 +15,7 @@ from replace_etcd.api.etcd_cluster_routes import SurveyQuery, survey
 from replace_etcd.api.problems import Problem, unexpected
 from replace_etcd.api.services import InjectedServices, Services, temporal_errors
 from replace_etcd.api.site import open_runs
-from replace_etcd.api.site.forms import SessionForm, validated
+from replace_etcd.api.site.forms import SessionForm, validated, why_of
 from replace_etcd.api.site.render import page, redirect
 from replace_etcd.audit.views import ReplacementView
 from replace_etcd.models.in_words import counted
@@ -56,12 +57,17 @@ async def survey_page(
 async def make_plan(
     request: Request, services: InjectedServices, caller: Starter, form: SessionForm
 ) -> Response:
-    """Make a plan for an etcd that no alert has reported, and lead to the plan's page."""
-    named = {name: form.get(name) for name in NAMES_OF_ETCD}
+    """Make a plan for an etcd that no alert has reported, and lead to its page. A repeated form makes no other."""
+    named = {name: form.get(name) for name in NAMES_OF_ETCD} | why_of(form)
     may_move = services.settings.alert_new_volume
     fields = named | {"dry_run": True, "new_volume": may_move, "only_if_failed": may_move}
     plan = validated(ReplacementRequest, **fields)
-    started = await idempotent_start.start(services.of(form.get("admin_cluster")), plan, caller, None)
+    chosen = services.of(form.get("admin_cluster"))
+    key = None
+    if surveyed_at := form.get("surveyed_at"):
+        shown = hashlib.sha256(f"{surveyed_at} {plan.model_dump_json()}".encode()).hexdigest()
+        key = idempotent_start.key_of(plan, caller, f"page/{shown}", chosen.admin_cluster)
+    started = await idempotent_start.start(chosen, plan, caller, key)
     return redirect(request, f"/replacements/{started.run_id}")
 
 
@@ -70,7 +76,7 @@ async def plan_repair(
     request: Request, services: InjectedServices, caller: Starter, form: SessionForm
 ) -> Response:
     """Start a repair, which waits for the approval of its plan. Everybody who presses the button gets the same run."""
-    repair = validated(RecoveryRequest, **{name: form.get(name) for name in NAMES_OF_ETCD})
+    repair = validated(RecoveryRequest, **{name: form.get(name) for name in NAMES_OF_ETCD}, **why_of(form))
     try:
         started = await idempotent_start.start(services.of(form.get("admin_cluster")), repair, caller, None)
     except idempotent_start.AlreadyRunningProblem as problem:
@@ -141,8 +147,9 @@ class RecentSurveys:
     async def _survey(self, services: Services, after: frozenset[str]) -> None:
         name = services.admin_cluster
         try:
-            async with asyncio.timeout(2 * worker_queries.TIMEOUT.total_seconds()):
-                found = Health(name, await survey(services, SurveyQuery(failed=True)))
+            seconds = worker_queries.TIMEOUT.total_seconds()
+            async with asyncio.timeout(2 * seconds):
+                found = Health(name, await survey(services, SurveyQuery(failed=True), seconds))
         except Problem as problem:
             found = Health(name, problem=problem.detail)
         except TimeoutError:

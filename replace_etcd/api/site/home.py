@@ -153,7 +153,14 @@ async def _ask(run: WorkflowExecution, services: Services) -> Need | None:
     cause = account_of(situation).what_happened or (progress.diagnosis.summary if progress.diagnosis else "")
     # Prefer the cause: the state that the run has seen may be older than the survey at the top of the page.
     why = one_line(cause or situation.dated_state)
+    if progress.waiting_for == APPROVAL:
+        why = _as_of(situation.seen_at, one_line(account_of(situation).what_happened or situation.state))
     return Need(run.run_id, _title(run, services), asked.state, asked.tone, progress.waiting_since, why)
+
+
+def _as_of(seen_at: datetime | None, diagnosis: str) -> str:
+    """The time comes first, because the page cuts off a long text."""
+    return f"As of {seen_at:%Y-%m-%d %H:%M} UTC: {diagnosis}" if seen_at and diagnosis else diagnosis
 
 
 def _by_phase(run: WorkflowExecution, services: Services) -> Need:
@@ -239,7 +246,7 @@ def _of_plan(events: Sequence[AuditEvent]) -> list[Need]:
     state, tone = ("ready to start", "open") if view.outcome is Outcome.PLANNED else ("plan refused", "bad")
     if action := instead_of_replacement(view.outcome, plan):
         state = NEEDS[action.kind]
-    why = plan.diagnosis.summary if plan and plan.diagnosis else view.reason
+    why = _as_of(plan.made_at, plan.diagnosis.summary) if plan and plan.diagnosis else view.reason
     return [
         Need(
             view.run_id,

@@ -1,23 +1,25 @@
 """`/replacements/ID`: the page of one run, and the forms of that page."""
 
+from collections.abc import Mapping
 from http import HTTPStatus
 from typing import Annotated
 from urllib.parse import quote
 
-from fastapi import APIRouter, Path, Request, Response
+from fastapi import APIRouter, Depends, Path, Request, Response
 
 from replace_etcd.api import idempotent_start, lookup
 from replace_etcd.api.authentication import Caller, Reader, Starter
 from replace_etcd.api.idempotent_start import Key
 from replace_etcd.api.problems import Problem
-from replace_etcd.api.replacement_routes import Id
+from replace_etcd.api.replacement_routes import AdminCluster, PathId, id_in_admin_cluster
 from replace_etcd.api.services import InjectedServices, Services
 from replace_etcd.api.site import buttons, offers
-from replace_etcd.api.site.forms import SessionForm
+from replace_etcd.api.site.forms import SessionForm, validated, why_of
 from replace_etcd.api.site.render import page, redirect
 from replace_etcd.api.tokens import Role
 from replace_etcd.models.shown_question import question_id
 from replace_etcd.runs.view import FoundRun
+from replace_etcd.temporal import replacements
 
 RunId = Annotated[str, Path(pattern=f"^{lookup.UUID.pattern}$")]
 """A form names its run by id: the name of a user cluster may stand for a newer run by now."""
@@ -25,8 +27,18 @@ NOT_A_PLAN = "only the plan of a replacement that has passed its checks, or an a
 router = APIRouter(prefix="/replacements")
 
 
+async def _page_id(
+    services: InjectedServices, _caller: Reader, id: PathId, admin_cluster: AdminCluster = None
+) -> str:
+    return await id_in_admin_cluster(services, await lookup.whole_id(services, id), admin_cluster)
+
+
+PageId = Annotated[str, Depends(_page_id)]
+"""A page also takes the beginning of a run's id. No answer does, because it must not reach another run."""
+
+
 @router.get("/{id}")
-async def run_page(request: Request, services: InjectedServices, caller: Reader, id: Id) -> Response:
+async def run_page(request: Request, services: InjectedServices, caller: Reader, id: PageId) -> Response:
     """The page of a replacement, a plan, a recovery, or the run of a whole node."""
     return await _page(request, services, caller, id)
 
@@ -39,7 +51,7 @@ async def answer(
     try:
         await buttons.press(services, id, caller, form)
     except Problem as problem:
-        return await _page(request, services, caller, id, problem=problem, comment=form.get("comment", ""))
+        return await _page(request, services, caller, id, problem=problem, typed=form)
     return redirect(request, f"/replacements/{id}")
 
 
@@ -57,13 +69,26 @@ async def start(
         raise Problem(422, "invalid-input", "after: is not the id of a run")
     try:
         plan = await lookup.show(services, id)
-        if (wanted := offers.request_of(plan)) is None:
-            raise Problem(409, "not-taken", NOT_A_PLAN)  # noqa: TRY301 - shown on the page, like any refusal
+        wanted = _request(await offers.offer_of(services, plan), after, caller, why_of(form))
         key = Key(f"plan/{plan.found.run_id}/after/{after}", "plan", plan.found.run_id)
         started = await idempotent_start.start(services.of(plan.view.admin_cluster), wanted, caller, key)
     except Problem as problem:
-        return await _page(request, services, caller, id, problem=problem)
+        return await _page(request, services, caller, id, problem=problem, typed=form)
     return redirect(request, f"/replacements/{started.run_id}")
+
+
+def _request(
+    offer: offers.Offer | None, after: str, caller: Caller, why: dict[str, str]
+) -> replacements.Request:
+    """The offer's request with what the person has typed; 409 if the page is outdated."""
+    if offer is None:
+        raise Problem(409, "not-taken", NOT_A_PLAN)
+    latest = None if offer.is_open and offer.latest and offer.latest.run_id == after else offer.latest
+    # The key leads to a run that is still open, but that run lacks what a second person has typed.
+    if latest and (latest.outcome or (why and latest.requested_by != caller.name)):
+        followed = f"a run has followed this plan: {latest.state} (requested by {latest.who_asked})"
+        raise Problem(409, "not-taken", f"nothing was started, because {followed}", replacement=latest.run_id)
+    return validated(type(offer.request), **offer.request.model_dump(exclude_unset=True) | why)
 
 
 async def _page(
@@ -73,7 +98,7 @@ async def _page(
     name: str,
     *,
     problem: Problem | None = None,
-    comment: str = "",
+    typed: Mapping[str, str] | None = None,
 ) -> Response:
     try:
         run = await lookup.show(services, name)
@@ -85,12 +110,13 @@ async def _page(
         problem.status if problem else HTTPStatus.OK,
         run=run,
         buttons=buttons.buttons_of(run, caller),
+        whose_answer=buttons.whose_answer(run),
         question=question_id(run.progress.deadline),
         offer=await offers.offer_of(services, run),
         cannot_start=buttons.missing_role(caller, Role.START),
         in_web_ui=_address_in_web_ui(services, run.found),
         problem=problem,
-        comment=comment,
+        typed=typed or {},
     )
 
 

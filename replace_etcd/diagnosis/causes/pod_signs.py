@@ -76,7 +76,12 @@ def saying(sign: Sign, pattern: str) -> Sign:
 def lost_node(case: Case) -> Evidence:
     """The node is not Ready, or was deleted."""
     is_deleted = case.member.node and case.member.node.is_deleted
-    return Evidence(names={"state": "was deleted" if is_deleted else "is not Ready"})
+    prospect = "may cure this, if the member can leave that node"
+    if case.member.is_volume_lost:
+        prospect = "cures this only with a new volume, because no other node can use the member's volume"
+    elif case.member.volumes:
+        prospect = "cures this, once somebody confirms that the machine is off"
+    return Evidence(names={"state": "was deleted" if is_deleted else "is not Ready", "prospect": prospect})
 
 
 def order(case: Case) -> Evidence | None:

@@ -114,7 +114,7 @@ TABLE: list[EtcdEntry | Entry] = [
 
     Entry("lost node", PodStage.LOST_NODE, pod.lost_node, Cause.NODE_DOWN,
           "is unavailable because its node is down: {node} {state}",
-          conclusion="A replacement cures this, once somebody confirms that the machine is off."),
+          conclusion="A replacement {prospect}."),
 
     # The StatefulSet has not created the pod.
     Entry("held back", PodStage.NO_POD, pod.order, Cause.NO_POD,

@@ -16,11 +16,11 @@ from replace_etcd.kubernetes.placement import scheduling
 from replace_etcd.kubernetes.placement.nodes import NODE_LEASES, is_deleted
 from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.models.errors import ReplacementError
-from replace_etcd.models.plan import Check
+from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.observation.surroundings import Surroundings
 from replace_etcd.observation.value import Logs, Unread
-from replace_etcd.preflight.facts import Judged, Manifest, ReplicaNode, ReplicaVolume, Resumption
+from replace_etcd.preflight.facts import Judged, Manifest, Placement, ReplicaNode, ReplicaVolume, Resumption
 
 NODES_SHOWN = 5
 
@@ -56,6 +56,20 @@ def check_readiness(node: ReplicaNode, lease: Lease | Unread | None, now: dateti
     )
     warning = Check.warn("node", [evidence, ready.message or "no reason given"], remedy)
     return Judged(replace(failed, lease=lease.renew_time if lease else ""), [warning])
+
+
+def without_confirmation(checks: list[Check], node: ReplicaNode, placement: Placement) -> list[Check]:
+    """Withdraw the confirmation that `check_readiness` advises, if the member cannot leave its node."""
+    if placement.volume_can_move or placement.volume_to_leave:
+        return checks
+    action = "make sure that the machine is off" if is_deleted(node.found) else "bring the node back"
+    remedy = Remedy.of(action, why=MAY_STILL_RUN)
+    return [
+        Check.warn(each.name, each.statements, remedy)
+        if not node.is_ready and (each.name, each.verdict) == ("node", Verdict.WARN)
+        else each
+        for each in checks
+    ]
 
 
 def check_unseen_node(node: str, logs: Logs) -> list[Check]:

@@ -12,12 +12,12 @@ from replace_etcd.kubernetes.placement.nodes import is_deleted
 from replace_etcd.kubernetes.placement.storage import trial_claim_name
 from replace_etcd.kubernetes.pods.volume_trial import claim_from_template
 from replace_etcd.models.free_volumes import VolumeDemand, has_room
-from replace_etcd.models.plan import Check, Verdict
+from replace_etcd.models.plan import NEW_VOLUME, Check, Verdict
 from replace_etcd.models.remedy import START_AGAIN, Remedy
 from replace_etcd.observation.surroundings import NewStorage
 from replace_etcd.preflight.facts import Judged, Manifest, Placement, ReplicaNode, Resumption
 
-NAME = "new volume"
+NAME = NEW_VOLUME
 NODES_SHOWN = 5
 DEFAULT_CLASS = (
     "storageclass.kubernetes.io/is-default-class",

@@ -51,7 +51,11 @@ async def test_waiting_run_shows_the_time_the_plan_and_the_buttons(
         assert [page.text.index(words) for words in order] == sorted(
             page.text.index(words) for words in order
         )
-        assert (page.offers, "no end recorded" in page.text) == ({"Approve", "Decline"}, False)
+        assert (page.offers, "running as of" in page.text) == ({"Approve", "Decline"}, False)
+        made_at = "2026-01-01 00:00 UTC"
+        assert f"etcd at {made_at} 2 of 3 voters are healthy" in page.text
+        assert f"Diagnosis at {made_at} {DIAGNOSIS}" in page.text
+        await bob.sees("/", f"As of {made_at}: {DIAGNOSIS}")
 
         assert (await api.get(f"/v1{path}")).json()["cluster"]["name"] == "berlin"
 
@@ -249,13 +253,17 @@ async def test_plan_starts_one_replacement_that_waits_for_a_second_person(client
 
         await ann.press(waiting, "Decline")
         await standing(api, id_of(path), running=False)
-        assert (await ann.press(hers, START)).path == path, "the old page starts nothing"
-        again = await ann.press(await ann.open(plan), START)
+        outdated = await ann.press(hers, START)
+        assert "nothing was started, because a run has followed this plan: declined" in outdated.text
+        assert (outdated.status, outdated.links["Open that run"]) == (409, path)
+        again = await ann.press(outdated, START)
         assert again.path not in (path, plan)
         await bob.press(await bob.sees(again.path, "waiting for approval"), "Approve")
         run = client.get_workflow_handle(f"replace-etcd.{user_cluster}")
         assert (await asyncio.wait_for(run.result(), 60))["approved_by"] == "bob"
+        await standing(api, id_of(again.path), running=False)
         assert (await ann.open(plan)).offers == set()
+        assert "has followed this plan: replaced" in (await ann.press(outdated, START)).text
 
 
 async def test_plan_with_a_new_volume_names_no_member_that_would_move_after_it_has_recovered(

@@ -10,6 +10,7 @@ from starlette.routing import Route
 
 from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.models.survey import SurveyResult
+from replace_etcd.temporal import replacements
 from tests.support.clients.api import api, apis, standing, working
 from tests.support.clients.browser import (
     DESKTOP,
@@ -26,6 +27,7 @@ from tests.support.clients.site import DIAGNOSIS, PASSED, awaiting_approval, scr
 from tests.support.clients.terminal import client, user_cluster
 from tests.support.scripted.scripted_recovery import script_recovery
 from tests.support.scripted.whole_node import etcd
+from tests.support.waiting import until
 
 __all__ = ["api", "apis", "client", "script", "user_cluster"]
 pytestmark = [pytest.mark.needs("chromium"), pytest.mark.timeout(600)]
@@ -61,7 +63,7 @@ async def test_every_page_fits_a_phone_and_a_desktop(browser, site, api, script,
         await page.get_by_role("link").filter(has_text=DIAGNOSIS).click()
         await expect(page).to_have_url(f"{site}{path}")
         await expect(page.locator("#story h2")).to_have_text(
-            [re.compile("etcd at"), "Diagnosis", "Warnings", "The run will"]
+            [re.compile("etcd at"), re.compile("Diagnosis at"), "Warnings", "The run will"]
         )
         assert await height_of(page) < tallest
         assert (await page.get_by_role("button", name="Approve").bounding_box())["height"] >= 44
@@ -190,3 +192,43 @@ async def test_other_origin_can_neither_frame_the_page_nor_send_its_form(browser
         await press(page, "Approve")
     await expect(page.get_by_role("alert")).to_contain_text("the form came from another site")
     await standing(api, path.rpartition("/")[2], waiting_for="approval")
+
+
+@pytest.mark.tier("ci")
+async def test_post_mortem_is_legible_prints_briefly_and_can_be_downloaded(
+    browser, site, api, script, user_cluster
+):
+    path = await awaiting_approval(api, user_cluster)
+    await api.post(f"/v1{path}/approve", None, "bob")
+    await standing(api, path.rpartition("/")[2], running=False)
+    page = await window(browser, DESKTOP)
+    await follow(page, f"{site}{path}/audit", api.secrets["bob"])
+    ink = await page.evaluate("getComputedStyle(document.body).color")
+    await expect(page.locator(".plain li b").last).to_have_css("color", ink)
+
+    assert len(re.findall(rb"/Type\s*/Page\b", await page.pdf(format="A4"))) <= 3
+    async with page.expect_download() as download:
+        await page.get_by_role("link", name="Download this page").click()
+    await page.set_content((await (await download.value).path()).read_text())
+    await expect(page.get_by_role("heading", name="Steps and their evidence")).to_be_visible()
+    await page.emulate_media(media="print")
+    await expect(page.locator("h2:visible")).to_contain_text(["Summary", "Timeline"])
+    await expect(page.get_by_role("heading", name="Steps and their evidence")).to_be_hidden()
+
+
+@pytest.mark.tier("all")
+async def test_double_tap_makes_one_plan_without_the_audit(browser, client, apis, script, user_cluster):
+    api = apis.one(audit="")
+    script.answers["survey_etcd"] = SurveyResult(etcds=[etcd(user_cluster)], seen=1)
+    async with working(client, script), listening(api.app) as site:
+        await until(lambda: replacements.has_worker(client, script.queue))
+        page = await window(browser, PHONE)
+        await follow(page, f"{site}/etcd-clusters", api.secrets["ann"])
+        taps = """button => {
+            const prevented = [];
+            addEventListener("submit", (event) => prevented.push(event.defaultPrevented));
+            button.click(), button.click();
+            return prevented;
+        }"""
+        assert await page.get_by_role("button", name="Make a plan").evaluate(taps) == [False, True]
+        await has_state(page, "planned")

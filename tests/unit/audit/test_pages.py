@@ -5,6 +5,7 @@ import json
 import re
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta
+from itertools import pairwise
 
 import pytest
 
@@ -183,3 +184,16 @@ def test_page_of_a_waiting_run_counts_the_wait_up_to_now() -> None:
     )
     assert re.search(r"waits for a person: 5\.\d h so far", page)
     assert ("waiting for approval" in page, "running as of" in page) == (True, False)
+
+
+@pytest.mark.parametrize("wait", [0, 100, 20 * 3600, 3 * 86400])
+@pytest.mark.parametrize("steps", [3, 40, 190, 400])
+def test_labels_of_the_axis_neither_repeat_nor_overlap(wait: int, steps: int) -> None:
+    run = Run()
+    events = [run.event(EventKind.STARTED, request={}), run.step("preflight")]
+    run.began += timedelta(seconds=wait)
+    timeline = timeline_of(details_of([*events, *(run.step("drain_node") for _ in range(steps))]))
+    assert timeline is not None
+    ticks = [tick for tick in timeline.ticks if not tick.gap]
+    assert len({tick.label for tick in ticks}) == len(ticks) > 2
+    assert all(right.x - left.x > 60 for left, right in pairwise(ticks))

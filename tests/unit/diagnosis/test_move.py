@@ -3,7 +3,7 @@
 import pytest
 
 from replace_etcd.diagnosis.next_action import assess
-from replace_etcd.kubernetes.objects import Pod
+from replace_etcd.kubernetes.objects import PersistentVolume, Pod
 from replace_etcd.observation.value import Logs, NodeEvidence
 from tests.unit.diagnosis import examples as ex
 from tests.unit.diagnosis.installed import Installed, crashes, serves
@@ -103,3 +103,15 @@ def test_no_move_is_offered_if_the_new_pod_would_lack_memory():
     assert is_offered(observed)
     etcd.container["resources"] = {"limits": {"memory": "32Mi"}}
     assert not is_offered(etcd.observation(serves(), crashes(FULL), serves()))
+
+
+@pytest.mark.parametrize(
+    ("evidence", "conclusion"),
+    [
+        ({"volumes": {"data": PersistentVolume()}}, "once somebody confirms that the machine is off"),
+        ({"volumes": {"data": PersistentVolume()}, "is_volume_lost": True}, "only with a new volume"),
+        ({"volumes": {}}, "may cure this"),
+    ],
+)
+def test_confirmation_is_promised_only_for_a_volume_that_can_leave_the_dead_node(evidence, conclusion):
+    assert conclusion in assess(with_member(["healthy", "node down", "healthy"], **evidence)).summary

@@ -10,7 +10,6 @@ from pydantic import ValidationError
 
 from replace_etcd.api.idempotent_start import key_of
 from replace_etcd.api.replacement_routes import StartRequest, router
-from replace_etcd.api.site.audit_pages import PageQuery
 from replace_etcd.cli.requests import fleet_request_of, request_of
 from replace_etcd.models.failed_replicas import FailedReplicasRequest
 from replace_etcd.models.request import Approval, NodeDown, Procedure, ReplacementRequest
@@ -26,9 +25,8 @@ def test_requests_updates_and_bodies_are_found():
     assert {ReplacementRequest, FailedReplicasRequest, Approval, NodeDown, StartRequest} <= {*models()}
 
 
-@pytest.mark.parametrize("model", [each for each in models() if each is not PageQuery])
+@each_model
 def test_input_rejects_an_unknown_field(model):
-    """Only the query of a page ignores one, because other tools add parameters to links."""
     with pytest.raises(ValidationError) as caught:
         model.model_validate({"unknown": True})
     assert ("extra_forbidden", ("unknown",)) in [

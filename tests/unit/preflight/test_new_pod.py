@@ -2,6 +2,7 @@
 
 import copy
 from dataclasses import replace
+from datetime import UTC, datetime
 from unittest.mock import AsyncMock
 
 import pytest
@@ -22,6 +23,7 @@ from replace_etcd.preflight import plan
 from replace_etcd.preflight.facts import Judged, Placement, PodNeeds, Resumption, Unfinished
 from replace_etcd.preflight.members.joining import check_joining, check_member_names
 from replace_etcd.preflight.pods.new_pod import check_old_pod, check_scheduler
+from replace_etcd.preflight.pods.placement import check_readiness
 from replace_etcd.preflight.procedures.in_place import PlannedInPlace
 from replace_etcd.preflight.stages.new_pod import examine_new_pod, examine_successor
 from replace_etcd.preflight.stages.objects import ExaminedObjects
@@ -378,3 +380,26 @@ async def of_memory(stated, running, admission, in_place=False, step=None):
     cluster = ClusterWithLimits()
     vars(cluster).update(admission)
     return [check for check in await of_new_pod(situation, cluster) if check.name == "memory of the new pod"]
+
+
+@pytest.mark.parametrize(
+    "placement", [Placement(), Placement(volume_can_move=True), Placement(volume_to_leave="pv")]
+)
+async def test_plan_advises_a_confirmation_only_if_the_member_can_leave_its_dead_node(monkeypatch, placement):
+    situation = planning()
+    situation.site.node.found["status"] = {"conditions": [{"type": "Ready", "status": "Unknown"}]}
+    node, of_node = check_readiness(situation.site.node, None, datetime.now(UTC))
+    stages = {
+        "examine_objects": ExaminedObjects(situation.manifest, situation.procedure),
+        "examine_members": situation.etcd,
+        "examine_survivors": replace(situation.etcd, checks=[Check.refuse("any", "ends the plan", "early")]),
+        "examine_site": Judged(replace(situation.site, node=node), of_node),
+        "examine_old_pod": Judged(placement, []),
+        "examine_template": Judged("", []),
+    }
+    for name, result in stages.items():
+        monkeypatch.setattr(plan, name, AsyncMock(return_value=result))
+    checks = (await plan.plan_replacement(attempt_on(Cluster()))).checks
+    (warning,) = [check for check in checks if check.name == "node"]
+    assert "Bring the node back" in warning.remedy
+    assert ("confirm" in warning.remedy) == (placement != Placement())

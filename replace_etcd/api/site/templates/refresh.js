@@ -5,7 +5,6 @@ const served = new Map(regions(document).map((region) => [region.id, region.inne
 const drafts = new Map([...document.querySelectorAll("[data-draft]")].map((field) => [field.dataset.draft, field.value]));
 const stale = document.getElementById("stale");
 let source = document.getElementById("refresh").dataset;
-let isSent = false;
 let isLoading = false;
 
 function replace(region, html) {
@@ -32,7 +31,7 @@ async function load() {
   if (response.redirected) return "you are signed out";
   if (!response.ok) return `the server answers ${response.status}`;
   const page = new DOMParser().parseFromString(await response.text(), "text/html");
-  if (isSent) return "";
+  if (window.isSent) return "";
   for (const region of regions(page)) {
     if (served.get(region.id) !== region.innerHTML) replace(document.getElementById(region.id), region.innerHTML);
     served.set(region.id, region.innerHTML);
@@ -54,8 +53,3 @@ async function refresh() {
 setInterval(refresh, 1000 * source.seconds);
 addEventListener("visibilitychange", refresh);
 addEventListener("input", ({ target }) => drafts.set(target.dataset.draft, target.value));
-addEventListener("submit", (event) => {
-  if (isSent) event.preventDefault(); // a second touch would be rejected, and hide that the first was accepted
-  isSent = true;
-  setTimeout(() => (isSent = false), 30000);
-});
