@@ -23,6 +23,7 @@ from activities.data_directory import DataDirectoryActivities, OldDataActivities
 from activities.dead_node import DeadNodeActivities, VolumeClaimActivities
 from activities.discovery import DiscoveryActivities
 from activities.doctor import DoctorActivities
+from activities.drill import DrillActivities
 from activities.etcd_health import SurveyActivities
 from activities.etcd_members import EtcdMemberActivities
 from activities.in_place import InPlaceActivities
@@ -84,6 +85,7 @@ from replace_etcd.temporal import access_control, replacements, service, upkeep
 from replace_etcd.temporal.other_formats import IDENTITY_SUFFIX, OtherFormats
 from replace_etcd.temporal.task_queues import waits_of
 from replace_etcd.version import __version__
+from workflows.drill_etcd import DrillEtcd
 from workflows.engine.delivery import DeliverAudit
 from workflows.inspections import DiagnoseWorker, DiscoverEtcd, SurveyEtcd
 from workflows.recover_etcd import RecoverEtcd
@@ -95,6 +97,7 @@ WORKFLOWS = [
     ReplaceEtcdReplica,
     ReplaceFailedReplicas,
     RecoverEtcd,
+    DrillEtcd,
     RestoreInterruptedReplacement,
     DiagnoseWorker,
     DiscoverEtcd,
@@ -264,6 +267,7 @@ ACTIVITIES: dict[type, list[Callable[..., Any]]] = {
         JanitorActivities.take_over_recovery,
         JanitorActivities.protect_stuck_replacement,
     ],
+    DrillActivities: [DrillActivities.drill],
     DoctorActivities: [DoctorActivities.diagnose],
     DiscoveryActivities: [DiscoveryActivities.discover_etcd],
     SurveyActivities: [SurveyActivities.survey_etcd],

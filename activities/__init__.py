@@ -41,6 +41,7 @@ A recovery (workflows/recovery/). Its decisions are in replace_etcd/recovery/, i
 Around the runs:
     janitor                 find interrupted runs, and take their records over
     runs                    ask Temporal about runs, and cancel a run
+    drill                   try a replacement on a healthy etcd
     audit_log, notifications
     discovery, etcd_health, doctor    read-only reports
 """

@@ -47,7 +47,7 @@ from replace_etcd.models.target import Survivor
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.recovery.etcd_files.database import File, in_blocks, states_of
 from replace_etcd.runtime.gather import first_of, gather
-from replace_etcd.snapshot.file import TrailingChecksum, mebibytes
+from replace_etcd.snapshot.file import mebibytes
 from replace_etcd.snapshot.in_pod import SnapshotInPod, send
 from replace_etcd.snapshot.later_copy import why_pod_is_not_enough
 from replace_etcd.snapshot.on_worker import (
@@ -55,8 +55,10 @@ from replace_etcd.snapshot.on_worker import (
     SnapshotOnWorker,
     Transfer,
     Transfers,
+    directory_errors,
     folder_for,
     host,
+    must_be_complete,
     space_problem,
 )
 from replace_etcd.snapshot.room import why_snapshot_exceeds_limit
@@ -103,7 +105,7 @@ class SnapshotActivities(Activities):
         ):
             await _touch_record(attempt)
             try:
-                with _refused_after_last_attempt(), _directory_errors():
+                with _refused_after_last_attempt(), directory_errors():
                     taking = self._take(input, attempt, transfer)
                     taken: SnapshotTaken = await first_of(taking, _touch_record_regularly(attempt))
             except OutcomeUnknown:
@@ -127,7 +129,7 @@ class SnapshotActivities(Activities):
         directory = self._tools.settings.snapshot_dir
         if directory is None:
             raise SnapshotRefused(NO_DIRECTORY)
-        with _directory_errors(), _refused_after_last_attempt():
+        with directory_errors(), _refused_after_last_attempt():
             async with self._transfers.turn(directory) as transfer:
                 folder = await asyncio.to_thread(folder_for, directory, input.user_cluster)
                 transfer.file = SnapshotOnWorker(folder / Path(input.snapshot.path).name, resumes=True)
@@ -287,18 +289,11 @@ def _description(input: SnapshotInput, survivor: Survivor) -> dict[str, str]:
 
 
 async def _keep(file: SnapshotOnWorker, expected: Snapshot, description: dict[str, str]) -> Snapshot:
-    _must_be_complete(file.checksum, expected.size)
+    must_be_complete(file.checksum, expected.size)
     snapshot = changed(expected, host=host(), path=str(file.path), sha256=file.checksum.sha256)
     facts = snapshot.model_dump() | {"sha256_appended_by_etcd": file.checksum.appended} | description
     await asyncio.to_thread(file.keep, json.dumps(facts, indent=1) + "\n")
     return snapshot
-
-
-def _must_be_complete(checksum: TrailingChecksum, size: int) -> None:
-    if checksum.size != size:
-        raise SnapshotDamaged(f"the snapshot is incomplete: received {checksum.size} of {size} bytes")
-    if not checksum.is_valid:
-        raise SnapshotDamaged(f"the snapshot of {size} bytes does not match the checksum that etcd appended")
 
 
 @contextmanager
@@ -311,17 +306,6 @@ def _discarded_unless_resumed(file: SnapshotOnWorker) -> Iterator[None]:
         if not (is_passing or activity.is_worker_shutdown()):
             file.discard()
         raise
-
-
-@contextmanager
-def _directory_errors() -> Iterator[None]:
-    """Turn errors of the worker's own disk into `SnapshotRefused`, since a retry would fail too."""
-    try:
-        yield
-    except TimeoutError:  # an OSError, but not caused by the disk
-        raise
-    except OSError as error:
-        raise SnapshotRefused(f"the snapshot cannot be written on {host()}", said=str(error)) from error
 
 
 @contextmanager

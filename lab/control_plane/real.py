@@ -21,7 +21,7 @@ CONTROLLERS = (
     "statefulset-controller,disruption-controller,node-lifecycle-controller,taint-eviction-controller,"
     "garbage-collector-controller,namespace-controller,persistentvolume-binder-controller,"
     "persistentvolumeclaim-protection-controller,persistentvolume-protection-controller,"
-    "clusterrole-aggregation-controller"
+    "clusterrole-aggregation-controller,job-controller,ttl-after-finished-controller"
 )
 SERVICE_NETWORK = IPv4Network("10.96.0.0/16")
 READY_WITHIN = 240.0  # start-up needs 4 s of CPU time, which can take minutes on a busy machine

@@ -49,6 +49,7 @@ SECTIONS = {
     },
     "Inspect": {
         "plan": Command("start:plan", "Show the checks and steps of a replacement; changes nothing."),
+        "drill": Command("drill:drill", "Try on a healthy etcd whether a replacement would work."),
         "watch": Command("status:watch", "Follow a replacement or a recovery until it ends."),
         "status": Command("status:status", "Show the current state or the outcome of a run."),
         "list": Command("list:list_replacements", "List the runs that Temporal still retains."),

@@ -218,7 +218,7 @@ async def require_worker(client: Client, task_queue: str) -> None:
 
 @asynccontextmanager
 async def deleted_unless_taken(
-    client: Client, run: replacements.Handle, task_queue: str
+    client: Client, run: replacements.Handle, task_queue: str, noun: str = "plan"
 ) -> AsyncIterator[None]:
     """Wait until a worker has begun a plan's run. If none does, delete the run: nobody would read a later plan.
 
@@ -228,12 +228,12 @@ async def deleted_unless_taken(
 
     async def delete() -> None:
         execution = WorkflowExecution(workflow_id=run.id, run_id=run.run_id or "")
-        await run.terminate(reason="no worker makes this plan")
+        await run.terminate(reason=f"no worker makes this {noun}")
         await client.workflow_service.delete_workflow_execution(
             DeleteWorkflowExecutionRequest(namespace=client.namespace, workflow_execution=execution)
         )
 
-    with waiting_for(f"the plan to begin in the task queue {task_queue}"):
+    with waiting_for(f"the {noun} to begin in the task queue {task_queue}"):
         async for _ in polls(TAKEN_SECONDS, POLL_SECONDS * 5):
             # The first two events are the start of the run, and the scheduling of its first task.
             if (await retry_during_outage(run, run.describe)).history_length > 2:
@@ -242,7 +242,7 @@ async def deleted_unless_taken(
             await delete()
             raise CliError(replacements.no_worker(task_queue), Exit.FAILED)
     try:
-        with waiting_for("the plan", lambda: replacements.current_step(run)):
+        with waiting_for(f"the {noun}", lambda: replacements.current_step(run)):
             yield
     except asyncio.CancelledError:
         if invocation.is_local():

@@ -85,6 +85,7 @@ STATEFUL_SET = Kind("apps/v1", "statefulsets", "StatefulSet", view=StatefulSet)
 DEPLOYMENT = Kind("apps/v1", "deployments", "Deployment", view=Workload)
 DAEMON_SET = Kind("apps/v1", "daemonsets", "DaemonSet", view=Workload)
 CRON_JOB = Kind("batch/v1", "cronjobs", "CronJob", view=CronJob)
+JOB = Kind("batch/v1", "jobs", "Job", view=Resource)
 PDB = Kind("policy/v1", "poddisruptionbudgets", "PodDisruptionBudget", view=DisruptionBudget)
 SERVICE = Kind("v1", "services", "Service", view=Service)
 NETWORK_POLICY = Kind("networking.k8s.io/v1", "networkpolicies", "NetworkPolicy", view=Resource)
@@ -168,10 +169,12 @@ class AdminCluster(Protocol):
     ) -> R:
         """Create an object, or only test its admission with `dry_run`; raise `Conflict` if the name is taken."""
 
-    async def replace(self, kind: Kind[R], manifest: Object | Resource) -> R:
+    async def replace(self, kind: Kind[R], manifest: Object | Resource, *, dry_run: bool = False) -> R:
         """Overwrite a whole object; raise `Conflict` if the manifest's resourceVersion is out of date."""
 
-    async def patch(self, kind: Kind[R], name: str, namespace: str | None, operations: Patch) -> R:
+    async def patch(
+        self, kind: Kind[R], name: str, namespace: str | None, operations: Patch, *, dry_run: bool = False
+    ) -> R:
         """Apply a JSON patch; raise `Invalid` if one of its `test` operations fails."""
 
     async def delete(
@@ -183,6 +186,7 @@ class AdminCluster(Protocol):
         uid: str,
         version: str | None = None,
         grace: int | None = None,
+        dry_run: bool = False,
     ) -> None:
         """Delete the object with this UID, if it still exists; raise `Conflict` if the name now has another UID."""
 

@@ -66,6 +66,10 @@ class Forbidden(ClusterError):
     """403: the worker's identity lacks a permission."""
 
 
+class NotTried(Forbidden):
+    """Admission refuses a Pod in the form that a drill gives it, which says nothing about a replacement."""
+
+
 class Unauthenticated(ClusterError):
     """401: the API server rejects the worker's credentials. They can be renewed, so the step is retried."""
 

@@ -7,6 +7,7 @@ import asyncio
 
 from replace_etcd.kubernetes.cluster import CONFIG_MAP, POD
 from replace_etcd.kubernetes.pods import trial_pod
+from replace_etcd.kubernetes.pods.drill_pod import is_of_drill
 from replace_etcd.models.errors import Forbidden, ReplacementError
 from replace_etcd.runtime.gather import gather
 from replace_etcd.steps.toolbox import Toolbox
@@ -35,7 +36,7 @@ async def _objects_of_runs(tools: Toolbox, namespace: str) -> list[str]:
         if await cluster.permitted("create", "", POD.plural, namespace):
             raise
         return []  # the preflight cannot have created a Pod
-    left = [f"the trial Pod {namespace}/{pod.name} still exists" for pod in trials]
+    left = [f"the trial Pod {namespace}/{pod.name} still exists" for pod in trials if not is_of_drill(pod)]
     if record:
         left.append(
             f"a replacement is unfinished, and its changes are in ConfigMap {namespace}/{record.name}"

@@ -31,6 +31,13 @@ class PreflightAttempt:
     workflow_id: str = ""
     run_id: str = ""
     may_be_retried: bool = False
+    is_drill: bool = False
+    """Whether the request's replica is healthy, and is checked as if it had failed."""
+
+    @property
+    def may_create_pods(self) -> bool:
+        """Whether the trials that need no volume may create their Pods."""
+        return self.is_drill or not self.request.dry_run
 
     @property
     def settings(self) -> Settings:

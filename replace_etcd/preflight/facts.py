@@ -227,7 +227,9 @@ class ReplacedMember:
     pods_without_member: list[str] = field(default_factory=list)
     """The other pods that will have no member. Each needs its own replacement later."""
     serves: bool = False
-    """Whether the member has not failed, and is to move to a new volume."""
+    """Whether the member has not failed: it is to move to a new volume, or is drilled."""
+    is_drilled: bool = False
+    """Whether the member has not failed, and a drill checks it as if it had."""
     may_move: bool = False
     """Whether the replica may get a new volume although its node works."""
 

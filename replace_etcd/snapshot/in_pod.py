@@ -145,10 +145,11 @@ class SnapshotOffer(Message):
 class SnapshotInPod:
     """One attempt's snapshot file in the utility Pod, named after the attempt's token."""
 
-    def __init__(self, tools: Toolbox, input: SnapshotInput, token: str) -> None:
+    def __init__(self, tools: Toolbox, input: SnapshotInput, token: str, pod: str = "") -> None:
         self._tools = tools
         self._input = input
         self._token = token
+        self._pod = pod or pod_with_utility_container(input.target, tools.settings)
         self._offer = f"{SCRATCH}/{input.utility_uid}.offer"
         self.path = f"{SCRATCH}/{token}.db"
 
@@ -279,8 +280,7 @@ class SnapshotInPod:
         return output_of(what, await self._execute(command, seconds))
 
     def _container(self) -> tuple[str, str, str]:
-        target = self._input.target
-        return target.user_cluster, pod_with_utility_container(target, self._tools.settings), CONTAINER
+        return self._input.target.user_cluster, self._pod, CONTAINER
 
     async def _execute(self, command: list[str], seconds: float) -> CommandResult:
         limit = seconds + EXEC_MARGIN_SECONDS

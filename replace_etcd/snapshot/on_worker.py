@@ -8,13 +8,14 @@ import asyncio
 import fcntl
 import os
 import shutil
-from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import asynccontextmanager
+import tempfile
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from contextlib import asynccontextmanager, contextmanager
 from pathlib import Path
 from typing import BinaryIO, Self
 
 from replace_etcd.kubernetes.cluster import Sink
-from replace_etcd.models.errors import NotYet
+from replace_etcd.models.errors import NotYet, SnapshotDamaged, SnapshotRefused
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.in_words import size_in_words
 from replace_etcd.models.remedy import Remedy
@@ -90,6 +91,17 @@ class SnapshotOnWorker:
             os.close(folder)
 
 
+class UnnamedSnapshot(SnapshotOnWorker):
+    """A file without a name in the directory `path`, so that not even a killed process leaves it behind."""
+
+    def __enter__(self) -> Self:
+        self._file = tempfile.TemporaryFile(dir=self.path)
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._file.close()
+
+
 class Transfer:
     """One snapshot in transit to this worker, with the disk space that is reserved for it."""
 
@@ -146,6 +158,25 @@ class Transfers:
         others = sum(each.missing for each in self._current if each is not transfer)
         transfer.size = db_size
         return directory_problem(self._settings, transfer.missing, others)
+
+
+def must_be_complete(checksum: TrailingChecksum, size: int) -> None:
+    """Raise `SnapshotDamaged` unless the whole file has arrived unchanged."""
+    if checksum.size != size:
+        raise SnapshotDamaged(f"the snapshot is incomplete: received {checksum.size} of {size} bytes")
+    if not checksum.is_valid:
+        raise SnapshotDamaged(f"the snapshot of {size} bytes does not match the checksum that etcd appended")
+
+
+@contextmanager
+def directory_errors() -> Iterator[None]:
+    """Turn errors of the worker's own disk into `SnapshotRefused`, since a retry would fail too."""
+    try:
+        yield
+    except TimeoutError:  # an OSError, but not caused by the disk
+        raise
+    except OSError as error:
+        raise SnapshotRefused(f"the snapshot cannot be written on {host()}", said=str(error)) from error
 
 
 def directory_problem(settings: Settings, db_size: int, others: int = 0) -> Failure | None:

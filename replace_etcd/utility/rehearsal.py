@@ -12,10 +12,11 @@ from replace_etcd.diagnosis.evidence.quoting import quoted
 from replace_etcd.etcd.start_script import wrapper_for
 from replace_etcd.etcd.survivors import Survivors
 from replace_etcd.kubernetes.cluster import POD, ReadOnly
+from replace_etcd.kubernetes.edits.patches import ChangePermit
 from replace_etcd.kubernetes.objects import NotFound, Object, Pod
 from replace_etcd.kubernetes.pods import gate, lifecycle, wrapper
 from replace_etcd.kubernetes.pods.learner_pod import initial_cluster
-from replace_etcd.kubernetes.pods.rehearsal_pod import RehearsalPod, rehearsal_pod_name
+from replace_etcd.kubernetes.pods.rehearsal_pod import RehearsalPod
 from replace_etcd.kubernetes.pods.utility_pod import labels_of_run
 from replace_etcd.kubernetes.pods.wrapper import Wrapper
 from replace_etcd.models.errors import Forbidden, NotStarted, NotYet, OutcomeUnknown, ReplacementError
@@ -25,7 +26,6 @@ from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.steps import StepInput
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.preflight.members.rehearsed_start import RehearsedStart
-from replace_etcd.record.fence import Attempt
 from replace_etcd.runtime.time_limit import LAST_ERROR
 from replace_etcd.steps.step import report_progress
 from replace_etcd.steps.toolbox import Toolbox
@@ -49,7 +49,7 @@ class Rehearsal:
     """The rehearsal of the target's member. `own` is the pod that the StatefulSet would create next."""
 
     tools: Toolbox
-    attempt: Attempt
+    attempt: ChangePermit
     input: StepInput
     target: ReplacementTarget
     own: Pod
@@ -69,15 +69,18 @@ class Rehearsal:
 
     async def in_place_of(self, stopped: Pod, found: Wrapper) -> None:
         """Rehearse while the member's pod is kept stopped; raise unless the script starts the member."""
-        await self._run((await self._pod(found)).in_place_of(stopped))
+        await self.run(self.builder(found, await self._members()).in_place_of(stopped))
 
     async def beside_member(self, node: str, owner: Object, found: Wrapper) -> None:
         """Rehearse on this node while the member's pod stays; raise unless the script starts the member."""
-        await self._run((await self._pod(found)).beside_member(node, owner))
+        await self.run(self.builder(found, await self._members()).beside_member(node, owner))
 
-    async def _pod(self, found: Wrapper) -> RehearsalPod:
+    async def _members(self) -> list[Member]:
+        return await Survivors(self.tools).members_by_any(self.target)
+
+    def builder(self, found: Wrapper, listed: list[Member]) -> RehearsalPod:
+        """Return what builds the Pod, for an etcd with these members."""
         target, fence = self.target, self.input.fence
-        listed = await Survivors(self.tools).members_by_any(target)
         others = [member for member in listed if member.name and member.peer_urls != target.peer_urls]
         members = ",".join(
             [initial_cluster(others), *(f"{target.member_name}={url}" for url in target.peer_urls)]
@@ -85,10 +88,11 @@ class Rehearsal:
         labels = labels_of_run(fence.first_run_id, fence.generation)
         return RehearsalPod(self.own, target, self.tools.settings, found, members, labels)
 
-    async def _run(self, manifest: Pod) -> None:
+    async def run(self, manifest: Pod) -> None:
+        """Rehearse in this Pod; raise unless the script starts the member."""
         target = self.target
         report_progress(f"rehearsing the start script of {target.replica} without etcd's data")
-        await self._delete_pod()
+        await self._delete_pod(manifest.name)
         pod = await lifecycle.create(self.tools, self.attempt, manifest)
         try:
             pod, start = await self._until_etcd_is_called(pod)
@@ -97,9 +101,9 @@ class Rehearsal:
             if not differences and await self._has_data(pod, start):
                 differences = ["its empty data directory has been filled, for example from a snapshot"]
         except ReplacementError:
-            await self._delete_pod()
+            await self._delete_pod(pod.name)
             raise
-        await self._delete_pod()
+        await self._delete_pod(pod.name)
         if differences:
             wrong = f"without etcd's data, the start script of {target.replica} would start another etcd"
             raise self._not_started(Failure.of(*differences).prefixed(wrong))
@@ -199,8 +203,7 @@ class Rehearsal:
             self.target, failure if self.target.is_removed else failure.with_remedies(OTHER_PROCEDURE)
         )
 
-    async def _delete_pod(self) -> None:
+    async def _delete_pod(self, name: str) -> None:
         """Delete the rehearsal's Pod. If the run ends earlier, Kubernetes deletes that Pod with its owner."""
-        target = self.target
-        if pod := await self.tools.cluster.get(POD, rehearsal_pod_name(target.replica), target.user_cluster):
+        if pod := await self.tools.cluster.get(POD, name, self.target.user_cluster):
             await lifecycle.delete(self.tools, self.attempt, pod, grace=1)

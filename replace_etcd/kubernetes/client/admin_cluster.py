@@ -32,6 +32,7 @@ from replace_etcd.kubernetes.cluster import (
     CUT_OFF,
     EVENT,
     FIELD_MANAGER,
+    JOB,
     POD,
     CommandResult,
     Condition,
@@ -166,18 +167,19 @@ class KubernetesCluster:
         *,
         dry_run: bool = False,
     ) -> R:
-        query = {**MANAGER, "dryRun": "All"} if dry_run else MANAGER
         body = Resource(manifest).json
-        return _view(kind, await self._server.request("POST", kind.path(namespace), query, body))
+        return _view(kind, await self._server.request("POST", kind.path(namespace), _query(dry_run), body))
 
-    async def replace(self, kind: Kind[R], manifest: Object | Resource) -> R:
+    async def replace(self, kind: Kind[R], manifest: Object | Resource, *, dry_run: bool = False) -> R:
         wanted = Resource(manifest)
         path = kind.path(wanted.namespace or None, wanted.name)
-        return _view(kind, await self._server.request("PUT", path, MANAGER, wanted.json))
+        return _view(kind, await self._server.request("PUT", path, _query(dry_run), wanted.json))
 
-    async def patch(self, kind: Kind[R], name: str, namespace: str | None, operations: Patch) -> R:
+    async def patch(
+        self, kind: Kind[R], name: str, namespace: str | None, operations: Patch, *, dry_run: bool = False
+    ) -> R:
         return _view(
-            kind, await self._server.request("PATCH", kind.path(namespace, name), MANAGER, operations)
+            kind, await self._server.request("PATCH", kind.path(namespace, name), _query(dry_run), operations)
         )
 
     async def delete(
@@ -189,9 +191,12 @@ class KubernetesCluster:
         uid: str,
         version: str | None = None,
         grace: int | None = None,
+        dry_run: bool = False,
     ) -> None:
         preconditions = {"uid": uid} | ({"resourceVersion": version} if version else {})
-        options = _delete_options(preconditions, grace)
+        options = _delete_options(preconditions, grace, dry_run)
+        if kind == JOB:  # by default, a Job's pods are orphaned
+            options["propagationPolicy"] = "Background"
         try:
             await self._server.request("DELETE", kind.path(namespace, name), body=options)
         except ClusterError as error:
@@ -201,9 +206,7 @@ class KubernetesCluster:
     async def evict(
         self, namespace: str, pod: str, *, uid: str, grace: int | None = None, dry_run: bool = False
     ) -> Eviction:
-        options = _delete_options({"uid": uid}, grace)
-        if dry_run:
-            options["dryRun"] = ["All"]
+        options = _delete_options({"uid": uid}, grace, dry_run)
         eviction = {
             "apiVersion": "policy/v1",
             "kind": "Eviction",
@@ -444,10 +447,16 @@ def _view(kind: Kind[R], received: Object) -> R:
     return kind.view(received)
 
 
-def _delete_options(preconditions: dict[str, str], grace: int | None) -> Object:
+def _query(dry_run: bool) -> dict[str, str]:
+    return {**MANAGER, "dryRun": "All"} if dry_run else MANAGER
+
+
+def _delete_options(preconditions: dict[str, str], grace: int | None, dry_run: bool) -> Object:
     options: Object = {"apiVersion": "v1", "kind": "DeleteOptions", "preconditions": preconditions}
     if grace is not None:
         options["gracePeriodSeconds"] = grace
+    if dry_run:
+        options["dryRun"] = ["All"]
     return options
 
 

@@ -96,6 +96,12 @@ def temporary_annotations(input: BudgetInput) -> dict[str, str]:
     return {TEMPORARY: input.fence.workflow_id} | ({INSTEAD_OF: json.dumps(backup.spec)} if backup else {})
 
 
+def new_budget(target: ReplacementTarget) -> DisruptionBudget:
+    """Return the base of the temporary PDB for an etcd that has no PDB."""
+    metadata = {"name": target.pdb, "namespace": target.user_cluster}
+    return DisruptionBudget({"apiVersion": PDB.api_version, "kind": PDB.kind, "metadata": metadata})
+
+
 def strict_budget(
     base: DisruptionBudget, selector: LabelSelector | None, input: BudgetInput
 ) -> DisruptionBudget:

@@ -12,6 +12,7 @@ from collections.abc import Awaitable, Callable
 from replace_etcd.kubernetes.cluster import POD, Eviction, gone
 from replace_etcd.kubernetes.edits.patches import ChangePermit
 from replace_etcd.kubernetes.objects import Pod
+from replace_etcd.kubernetes.pods.drill_pod import is_of_drill
 from replace_etcd.kubernetes.shapes.hosted_etcd import is_etcd_pod
 from replace_etcd.models.errors import ClusterError, DrainBlocked, NotYet, OutcomeUnknown
 from replace_etcd.models.failure import Failure
@@ -86,7 +87,7 @@ async def drain_verdicts(
     forbidden = []
     workers = await workers_among(tools, pods)
     for pod in pods:
-        if pod.uid in skip:
+        if pod.uid in skip or is_of_drill(pod):  # a drill's Pod ends by itself
             continue
         evict, reason, objection = verdict(
             pod, delete_emptydir_data=delete_emptydir_data, force=force, etcd_name=tools.settings.stateful_set

@@ -25,15 +25,7 @@ async def keep_stopped(tools: Toolbox, permit: ChangePermit, pod: Pod, why: str 
     """
     name, namespace = pod.name, pod.namespace
     is_gone = gone(pod.uid)
-
-    def with_finalizer(found: Pod | None) -> Patch:
-        # Kubernetes refuses a new finalizer once the pod terminates.
-        if not found or is_gone(found) or has_finalizer(found) or found.is_terminating:
-            return []
-        explained = [added("/metadata/annotations", found.annotations | {WHY_STOPPED: why})] if why else []
-        return [added("/metadata/finalizers", [*found.finalizers, FINALIZER]), *explained]
-
-    now = await guarded_patch(tools, permit, POD, name, namespace, change=with_finalizer, found=pod)
+    now = await add_finalizer(tools, permit, pod, why)
     if not (is_gone(now) or is_kept_stopped(now)):
         with suppress(Conflict):  # the name belongs to another pod by now
             await guarded_delete(tools, permit, POD, pod, grace=tools.settings.eviction_grace_seconds)
@@ -47,6 +39,19 @@ async def keep_stopped(tools: Toolbox, permit: ChangePermit, pod: Pod, why: str 
         )
     if is_gone(now):
         raise NotYet(f"pod {name} was terminating already, and its successor has to be stopped")
+
+
+async def add_finalizer(tools: Toolbox, permit: ChangePermit, pod: Pod, why: str) -> Pod | None:
+    """Add our finalizer to this pod, and return the pod that has its name now."""
+
+    def with_finalizer(found: Pod | None) -> Patch:
+        # Kubernetes refuses a new finalizer once the pod terminates.
+        if not found or found.uid != pod.uid or has_finalizer(found) or found.is_terminating:
+            return []
+        explained = [added("/metadata/annotations", found.annotations | {WHY_STOPPED: why})] if why else []
+        return [added("/metadata/finalizers", [*found.finalizers, FINALIZER]), *explained]
+
+    return await guarded_patch(tools, permit, POD, pod.name, pod.namespace, change=with_finalizer, found=pod)
 
 
 async def release(tools: Toolbox, permit: ChangePermit, name: str, namespace: str) -> None:

@@ -11,7 +11,7 @@ from replace_etcd.kubernetes.edits.patches import UNFENCED, ChangePermit, guarde
 from replace_etcd.kubernetes.objects import ContainerStatus, Event, Pod, StatusCondition, Termination, Waiting
 from replace_etcd.kubernetes.pods.utility_pod import CONTAINER, has_started, where_to_copy
 from replace_etcd.kubernetes.waits import wait_for
-from replace_etcd.models.errors import Conflict, Forbidden, Invalid, NotYet, PodRefused
+from replace_etcd.models.errors import Conflict, Forbidden, Invalid, NotTried, NotYet, PodRefused
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.steps.step import report_progress
@@ -42,6 +42,8 @@ async def create(tools: Toolbox, permit: ChangePermit, *manifests: Pod, waits_fo
                 raise
             quota = _QUOTA.search(error.message)
             if not quota or time.monotonic() >= deadline:
+                if isinstance(error, NotTried):
+                    raise
                 remedy = f"raise ResourceQuota {quota[1]}" if quota else f"let the cluster admit pod {name}"
                 raise PodRefused(
                     error.status, error.reason, error.message, remedies=[Remedy.of(remedy)]

@@ -42,11 +42,15 @@ class RehearsalPod:
     def in_place_of(self, stopped: Pod) -> Pod:
         """Return the Pod with the node, the resources and the DNS name of the stopped pod, like the learner Pod."""
         pod = self._copy(stopped, [volume for volume in self.own.volumes if self._has_data(volume)])
-        source = self.target.data_volume.source
-        if data := next((each for each in self.own.volumes if utility_pod.has_source(each, source)), None):
-            pod = with_copy(pod, self.target, data)
+        pod = self.with_files(pod)
         labels = {key: value for key, value in pod.labels.items() if key != LABEL}
         return pod.with_metadata({"labels": labels | self.labels_of_run})
+
+    def with_files(self, pod: Pod) -> Pod:
+        """Return the Pod with a copy of the other files on the member's volume."""
+        source = self.target.data_volume.source
+        data = next((each for each in self.own.volumes if utility_pod.has_source(each, source)), None)
+        return with_copy(pod, self.target, data) if data else pod
 
     def beside_member(self, node: str, owner: Object) -> Pod:
         """Return the Pod for a member whose pod may still serve. It leaves that pod its DNS name, room and claims."""

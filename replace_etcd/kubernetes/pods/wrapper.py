@@ -256,6 +256,11 @@ def has_wrapper(pod: Pod) -> bool:
     return bool(pod.volume(NAME))
 
 
+def guards(container: Container) -> bool:
+    """Whether the wrapper keeps this container of a rehearsal from changing the members."""
+    return any(mount.name == NAME for mount in container.mounts)
+
+
 def _wrapped(container: Container, ours: dict[str, str], paths: Sequence[str]) -> Container:
     variables = [variable for variable in container.env if variable.name not in ours]
     container = container.with_env([*variables, *(EnvVar({"name": key, "value": ours[key]}) for key in ours)])

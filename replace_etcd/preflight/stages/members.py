@@ -134,7 +134,7 @@ def _may_have_wrong_value(attempt: PreflightAttempt, unfinished: Unfinished, obs
     `diagnose` names a replica for that reason. An alert, which has an incident, must not make us read a whole database.
     """
     request = attempt.request
-    has_other_reason = request.new_volume or request.incident or unfinished.record
+    has_other_reason = request.new_volume or request.incident or unfinished.record or attempt.is_drill
     if not request.failed_replica or has_other_reason:
         return False
     return is_only_sampled(observed) and diagnose(observed).is_healthy
@@ -157,7 +157,7 @@ async def _start_client_pod(
     )
     if isinstance(client, Remedy):
         return refuse_without_secret(observed.health, client)
-    if attempt.request.dry_run:
+    if not attempt.may_create_pods:
         return refuse_without_client_pod(observed.health, client)
     members = objects.procedure.members_of(observed)
     member = client_pod.member_for_client(members.observed)
@@ -229,6 +229,12 @@ def _identify_member(
         if checks[-1].verdict is Verdict.REFUSE:
             return Unidentified(checks, majority, mover)
         majority = majority.without([mover])
+    elif attempt.is_drill:
+        mover = request.failed_replica or ""
+        checks.append(_check_drill(manifest, majority, mover))
+        if checks[-1].verdict is Verdict.REFUSE:
+            return Unidentified(checks, majority, mover)
+        majority = majority.without([mover])
 
     found = find_failed_member(manifest, procedure, majority, unfinished, request)
     checks += found.checks
@@ -244,8 +250,21 @@ def _identify_member(
     may_move = not found.replaced.other_members and move.may_leave_ready_node(
         manifest, majority, found.replaced.replica, found.resumption, request
     )
-    replaced = replace(found.replaced, serves=bool(mover), may_move=may_move)
+    replaced = replace(found.replaced, serves=bool(mover), is_drilled=attempt.is_drill, may_move=may_move)
     return IdentifiedEtcd(manifest, majority, replaced, found.resumption, checks, client)
+
+
+def _check_drill(manifest: Manifest, members: Members, replica: str) -> Check:
+    """Refuse unless etcd is healthy. A drill's Pods and its snapshot must not burden an etcd in trouble."""
+    name = "healthy etcd"
+    if not members.diagnosis.is_healthy:
+        return Check.refuse(name, ["a drill needs a healthy etcd", members.diagnosis.summary], members.advice)
+    if replica not in members.statuses:
+        evidence = f"StatefulSet {manifest.name} has no replica {replica}"
+        return Check.refuse(
+            "the named replica", evidence, f"name {' or '.join(members.statuses)}, or no replica"
+        )
+    return Check.ok(name, f"{replica} is checked as if it had failed")
 
 
 async def _refuse_members_left(

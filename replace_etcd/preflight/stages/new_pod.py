@@ -5,7 +5,8 @@ from replace_etcd.kubernetes.objects import Pod, PodTemplate
 from replace_etcd.kubernetes.pods.trial_pod import owner_of_trial
 from replace_etcd.kubernetes.shapes.flag_in_config_map import copy_name
 from replace_etcd.models.data_volume import EmptyDir
-from replace_etcd.models.errors import ReplacementError
+from replace_etcd.models.drill import as_foreseen, not_tried
+from replace_etcd.models.errors import NotTried, ReplacementError
 from replace_etcd.models.plan import Check, any_refusal
 from replace_etcd.observation.files import observe_scripts
 from replace_etcd.observation.namespace import observe_references
@@ -66,7 +67,7 @@ async def examine_successor(
         )
         start, verdicts = await examine_scripts(attempt, start.procedure, etcd, site.volume)
         checks += verdicts
-        may_try = not (attempt.request.dry_run or refused_so_far())
+        may_try = attempt.may_create_pods and not refused_so_far()
         checks += await examine_new_pod(
             attempt, start.procedure, etcd, site, placement, needs=objects.needs, may_try=may_try
         )
@@ -89,9 +90,10 @@ async def examine_successor(
         checks += check_failed_node(
             volume, members, replaced, site.node, placement, is_refused=refused_so_far()
         )
-        checks += start.procedure.check_pod_adds_itself(
+        verdicts = start.procedure.check_pod_adds_itself(
             etcd.manifest, members, replaced, resumption, volume=volume, is_refused=refused_so_far()
         )
+        checks += as_foreseen(verdicts) if attempt.is_drill else verdicts
     return Judged(start, checks)
 
 
@@ -163,7 +165,7 @@ async def examine_new_pod(
         if resumption.is_removed or not site.volume.exists or placement.trial_claim:
             return checks
 
-        if procedure.model.runs_learner_pod and not placement.volume_to_leave:
+        if procedure.model.runs_learner_pod and not (placement.volume_to_leave or attempt.is_drill):
             return [*checks, new_pod.report_start_in_learner_pod(replica)]
 
         # With a new volume the scheduler chooses the node, so the first candidate represents all of them.
@@ -175,6 +177,8 @@ async def examine_new_pod(
         checks.append(verdict or await _try_start(tools, etcd, site, planned, node.name, needs=needs))
     except ReplacementError as error:
         attempt.raise_if_transient(error)
+        if isinstance(error, NotTried) and procedure.model.runs_learner_pod:  # a run needs no trial Pod
+            return [*checks, not_tried(new_pod.START, error.message)]
         checks.append(resumption.could_not_check("new pod", error))
     return checks
 

@@ -6,6 +6,7 @@ from replace_etcd.kubernetes.edits.drain import drain_verdicts
 from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.kubernetes.pods.utility_pod import utility_name
 from replace_etcd.models.data_volume import HostPath
+from replace_etcd.models.drill import as_foreseen
 from replace_etcd.models.errors import ReplacementError
 from replace_etcd.models.plan import Check, DrainedPod
 from replace_etcd.observation.permissions import missing_rights
@@ -202,4 +203,5 @@ def check_old_data(
     is_judged = etcd.resumption.unfinished.target_for(etcd.replica) or not volume.ends_with_pod
     if etcd.resumption.is_removed and is_judged:
         return []
-    return check_uncompared_data(etcd.manifest, etcd.members, etcd.replaced, volume, placement)
+    checks = check_uncompared_data(etcd.manifest, etcd.members, etcd.replaced, volume, placement)
+    return as_foreseen(checks) if etcd.replaced.is_drilled else checks

@@ -97,16 +97,15 @@ async def start_client_pod(
     manifest = _client_pod(tools.settings, target, observed.pods[member])
     endpoints = _endpoints(observed, tools.settings)
     manifest = manifest.with_spec({"hostAliases": _host_aliases(observed, endpoints)})
-    name = manifest.name
-    await trial_pod.delete_left_over(tools, name, observed.namespace)
-    report_progress(f"starting pod {name}, to ask etcd as root")
+    await trial_pod.delete_left_over(tools, manifest.name, observed.namespace)
+    report_progress(f"starting pod {manifest.name}, to ask etcd as root")
     pod = await until_the_end.enter_async_context(trial_pod.started(tools, manifest))
     if not has_started(pod):
-        raise NotStarted(f"pod {name} does not run: {lifecycle.failure_of(pod)}")
+        raise NotStarted(f"pod {pod.name} does not run: {lifecycle.failure_of(pod)}")
     failures = []
     for endpoint in endpoints:
         access = access_in_client_pod(target, tools.settings).model_copy(update={"endpoint": endpoint})
-        client = TrialClient(name, access)
+        client = TrialClient(pod.name, access)
         place = replace(ReachedBy.of(observed), trial_client=client)
         answer = await answer_of(partial(EtcdClient(tools).status, place, member, seconds=CLIENT_URL_SECONDS))
         if isinstance(answer.error, NotSent):

@@ -1,10 +1,12 @@
 """Tries the utility Pod's image and the failed member's volume in a short-lived trial Pod."""
 
 import posixpath
+from contextlib import suppress
 
-from replace_etcd.kubernetes.cluster import CommandResult, ReadOnly
+from replace_etcd.kubernetes.cluster import JOB, POD, CommandResult, ReadOnly
 from replace_etcd.kubernetes.objects import NotFound, Pod
 from replace_etcd.kubernetes.pods import lifecycle, trial_pod
+from replace_etcd.kubernetes.pods.drill_pod import is_of_drill
 from replace_etcd.kubernetes.pods.utility_pod import (
     CONTAINER,
     DATA,
@@ -15,8 +17,8 @@ from replace_etcd.kubernetes.pods.utility_pod import (
 from replace_etcd.kubernetes.pods.volume_contents import VolumeContents, contents_command
 from replace_etcd.kubernetes.pods.wipe import TOOLS
 from replace_etcd.kubernetes.shapes.data_directory import data_directory_in_container, locate_data
-from replace_etcd.models.errors import ReplacementError
-from replace_etcd.models.plan import Check
+from replace_etcd.models.errors import Conflict, Forbidden, ReplacementError
+from replace_etcd.models.plan import Check, any_refusal
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.preflight import history
 from replace_etcd.preflight.facts import Manifest
@@ -30,8 +32,17 @@ FIND_TOOLS = 'for tool; do command -v "$tool" >/dev/null || echo "$tool"; done'
 
 
 async def delete_left_over_trial(tools: Toolbox, namespace: str) -> None:
-    """Delete an earlier attempt's trial Pod, which later checks would report as a foreign user of the volume."""
-    await trial_pod.delete_left_over(tools, trial_pod.trial_pod_name(tools.settings), namespace)
+    """Delete an earlier attempt's trial Pod, which later checks would report as a foreign user of the volume.
+
+    Also end a drill, whose Pod may use up the quota. The drill gives way once its Job is gone.
+    """
+    for pod in await tools.cluster.find(POD, namespace, labels=trial_pod.LABEL):
+        for job in pod.owners if is_of_drill(pod) else ():
+            with suppress(Conflict, Forbidden):  # the drill also gives way to the record
+                await tools.cluster.delete(JOB, job.name, namespace, uid=job.uid)
+        if is_of_drill(pod) or pod.name == trial_pod.trial_pod_name(tools.settings):
+            with suppress(Conflict):
+                await lifecycle.discard(tools, pod)
 
 
 async def try_utility_pod(tools: Toolbox, target: ReplacementTarget, *, sees_nodes: bool) -> list[Check]:
@@ -51,14 +62,9 @@ async def try_utility_pod(tools: Toolbox, target: ReplacementTarget, *, sees_nod
                 why = lifecycle.obstacle_of(pod)
                 evidence = f"no pod can start on {target.node}, which may be cordoned or off: {why}"
                 checks.append(Check.refuse("node", evidence, "ask the owner of the cluster about that node"))
-            elif failure := lifecycle.failure_of(pod):
-                remedy = where_to_copy(image) if failure.cause in lifecycle.NOT_PULLED else ANOTHER_IMAGE
-                checks.append(Check.refuse(IMAGE, f"{tried}: {failure.description}", remedy))
-            elif missing := await missing_tools(tools, pod):
-                checks.append(Check.refuse(IMAGE, f"{tried}: it has no {', '.join(missing)}", ANOTHER_IMAGE))
             else:
-                checks.append(Check.ok(IMAGE, f"{tried} starts, and has the tools"))
-                if trial_pod.can_mount_volume(target):
+                checks.append(await check_image(tools, target, pod))
+                if not any_refusal(checks) and trial_pod.can_mount_volume(target):
                     trial = await try_volume(tools.cluster, target, pod, trial_pod.RUN)
                     checks += trial.checks
                     checks += history.announce(target, has_room=trial.has_room_to_defragment)
@@ -67,6 +73,18 @@ async def try_utility_pod(tools: Toolbox, target: ReplacementTarget, *, sees_nod
         evidence = f"the trial of {tried} has no result: {error}; {again}"
         checks.append(Check.warn(IMAGE, evidence, where_to_copy(image)))
     return checks
+
+
+async def check_image(tools: Toolbox, target: ReplacementTarget, pod: Pod) -> Check:
+    """Judge the utility image by a Pod that has started or failed."""
+    image = target.utility_image or tools.settings.utility_image
+    tried = f"{image} on {target.utility_node or target.node}"
+    if failure := lifecycle.failure_of(pod):
+        remedy = where_to_copy(image) if failure.cause in lifecycle.NOT_PULLED else ANOTHER_IMAGE
+        return Check.refuse(IMAGE, f"{tried}: {failure.description}", remedy)
+    if missing := await missing_tools(tools, pod):
+        return Check.refuse(IMAGE, f"{tried}: it has no {', '.join(missing)}", ANOTHER_IMAGE)
+    return Check.ok(IMAGE, f"{tried} starts, and has the tools")
 
 
 async def missing_tools(tools: Toolbox, pod: Pod) -> list[str]:

@@ -37,7 +37,9 @@ EXIT_CODES = (0, TOOL_IS_MISSING, NOT_DELETABLE, *REFUSALS)
 TRY_LOCK = f'! command -v flock >/dev/null || [ ! -f "$1" ] || flock -n 9 9<"$1" || exit {LOCKED}'
 
 
-async def try_volume(cluster: AdminCluster, target: ReplacementTarget, pod: Pod, run: str) -> VolumeTrial:
+async def try_volume(
+    cluster: AdminCluster, target: ReplacementTarget, pod: Pod, run: str, *, is_read_only: bool = False
+) -> VolumeTrial:
     """Test the wipe without deleting data, and list the volume's contents, in a trial or utility Pod that mounts it."""
 
     async def execute(command: list[str]) -> CommandResult:
@@ -49,6 +51,8 @@ async def try_volume(cluster: AdminCluster, target: ReplacementTarget, pod: Pod,
     )
     if trial.exit_code not in EXIT_CODES:
         raise CommandFailed("the trial of the wipe", trial.exit_code, trial.stderr)
+    if is_read_only and trial.exit_code == NOT_DELETABLE:  # the other guards have passed
+        trial = CommandResult("", "", 0)
     has_no_listing = trial.exit_code != 0 and listing.exit_code != 0
     return check_trial(target, trial, None if has_no_listing else read_contents(listing, DATA))
 

@@ -65,7 +65,7 @@ UNPREDICTABLE = {
         activities/recovery_cluster:_uid_of_etcd activities/recovery_workloads:stop_members
         activities/recovery_workloads:_must_still_be_lost activities/replica_pod:stop_rollouts
         activities/snapshot:_utility_pod activities/snapshot:take_snapshot activities/snapshot:copy_snapshot
-        activities/snapshot:_directory_errors activities/utility_pod:_must_be_ours
+        snapshot/on_worker:directory_errors activities/utility_pod:_must_be_ours
         diagnosis/waiting:_refresh diagnosis/waiting:_observe diagnosis/waiting:must_be_able_to_have_quorum
         etcd/joining:successor_of etcd/joining:find_member etcd/learner:start etcd/removal:must_have_no_successor
         etcd/removal:volume_must_have_no_member etcd/removal:must_leave_no_member etcd/survivors:must_be_silent
@@ -99,6 +99,8 @@ UNPREDICTABLE = {
         recovery/repair/rollout:_try_template
     """,
     "only a Pod of ours can show this, and it does so while the run can still roll back": """
+        drill/cluster:_owner drill/edits:add_finalizer drill/pods:_in_utility_pod drill/pods:_connect
+        drill/pods:_snapshot drill/pods:_rehearse
         utility/examination:_must_administer_etcd preflight/trials/certificates:check_in_utility_pod
         activities/recovery_data:_start_instead preflight/history:must_not_be_only_copy
         membership/failed_pod_stop:_judge_data
