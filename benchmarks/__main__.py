@@ -6,7 +6,7 @@ import argparse
 import os
 import re
 
-from benchmarks import diagnose, fleet, large_cluster, recovery, replacement, report
+from benchmarks import diagnose, drill, fleet, large_cluster, recovery, replacement, report
 
 
 def arguments() -> argparse.Namespace:
@@ -21,6 +21,8 @@ def arguments() -> argparse.Namespace:
         comparison.add_argument("--runs", type=int, default=3)
         comparison.add_argument("--database-size", default="1GB", help="such as 0 or 250MB")
         comparison.add_argument("--link", action="store_true", help="also through 20 Mbit/s and 50 ms")
+    drilling = parts.add_parser("drill", help="a drill of one member, and its replacement")
+    drilling.add_argument("--runs", type=int, default=3)
     parts.add_parser("crowd", help="the bytes and the memory of diagnose and start among thousands of nodes")
     errors = parts.add_parser("errors", help="a replacement while one request in ten fails")
     errors.add_argument("--runs", type=int, default=3)
@@ -60,6 +62,8 @@ def main() -> None:
             replacement.run(asked.runs, asked.database_size, with_link=asked.link)
         case "recovery":
             recovery.run(asked.runs, asked.database_size, with_link=asked.link)
+        case "drill":
+            drill.run(asked.runs)
         case "crowd":
             large_cluster.run_in_a_crowd()
         case "errors":

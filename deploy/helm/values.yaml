@@ -38,6 +38,7 @@ readLogs: null        # read pod logs
 patchPods: null       # patch pods
 createClaims: null    # create claims
 readNamespaces: null  # read Namespace objects
+drill: null           # create the drill's Job, and list Services
 # The permissions for `replace-etcd recover`, which every repair needs, such as that of a full database: patch every
 # workload and ConfigMap in these namespaces, and list the workloads of all others.
 recovery: false

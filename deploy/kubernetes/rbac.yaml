@@ -272,6 +272,17 @@ rules:
   - apiGroups: [""]
     resources: [events]
     verbs: [create, list]  # optional: without them, a replacement continues with a warning
+  # Optional, for `drill`: a Job that owns the drill's Pods, and the Services that must not select those Pods.
+  - apiGroups: [batch]
+    resources: [jobs]
+    verbs: [create]
+  - apiGroups: [batch]
+    resources: [jobs]
+    resourceNames: [replace-etcd-drill]
+    verbs: [get, patch, delete]
+  - apiGroups: [""]
+    resources: [services]
+    verbs: [list]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding

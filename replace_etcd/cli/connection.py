@@ -10,12 +10,12 @@ import os
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
-from typing import TYPE_CHECKING, NoReturn, TypeVar
+from typing import TYPE_CHECKING, Any, NoReturn, TypeVar
 
 from pydantic import TypeAdapter, ValidationError
 from temporalio.api.common.v1 import WorkflowExecution
 from temporalio.api.workflowservice.v1 import DeleteWorkflowExecutionRequest
-from temporalio.client import Client, WorkflowExecutionDescription
+from temporalio.client import Client, WorkflowExecutionDescription, WorkflowHandle
 from temporalio.service import RPCError, RPCStatusCode
 
 from replace_etcd.cli import invocation, same_cluster
@@ -218,7 +218,7 @@ async def require_worker(client: Client, task_queue: str) -> None:
 
 @asynccontextmanager
 async def deleted_unless_taken(
-    client: Client, run: replacements.Handle, task_queue: str, noun: str = "plan"
+    client: Client, run: WorkflowHandle[Any, Any], task_queue: str, noun: str = "plan"
 ) -> AsyncIterator[None]:
     """Wait until a worker has begun a plan's run. If none does, delete the run: nobody would read a later plan.
 
@@ -261,7 +261,7 @@ async def ask_any_worker(request: SurveyRequest | DiscoveryRequest, result: type
 
 async def wait_for_run(
     client: Client,
-    run: replacements.Handle,
+    run: WorkflowHandle[Any, Any],
     wait: Callable[[], Awaitable[T]],
     report: Callable[[str], None] = print_message,
 ) -> T:
@@ -282,7 +282,7 @@ async def wait_for_run(
 
 
 async def _fail_if_stalled(
-    client: Client, run: replacements.Handle, report: Callable[[str], None]
+    client: Client, run: WorkflowHandle[Any, Any], report: Callable[[str], None]
 ) -> NoReturn:
     newest = client.get_workflow_handle(run.id)  # the run may have continued as new
     stalled_at_event, deadline = None, 0.0
@@ -318,7 +318,9 @@ def _command_to_check(workflow_id: str) -> OurCommand:
 
 
 async def retry_during_outage(
-    run: replacements.Handle, call: Callable[[], Awaitable[T]], report: Callable[[str], None] = print_message
+    run: WorkflowHandle[Any, Any],
+    call: Callable[[], Awaitable[T]],
+    report: Callable[[str], None] = print_message,
 ) -> T:
     """Make a call to Temporal about a run, and repeat the call after a short outage of Temporal.
 

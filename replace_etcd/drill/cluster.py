@@ -6,9 +6,9 @@ from contextlib import suppress
 from typing import Any, NoReturn, cast
 
 from replace_etcd.kubernetes.cluster import CONFIG_MAP, JOB, POD, AdminCluster, Eviction, Kind, Patch
+from replace_etcd.kubernetes.drill_pod import JOB_NAME, LEASE_SECONDS, drill_pod, job_for, owned_by
 from replace_etcd.kubernetes.edits.patches import replaced, tested
 from replace_etcd.kubernetes.objects import Object, Pod, R, Resource
-from replace_etcd.kubernetes.pods.drill_pod import JOB_NAME, LEASE_SECONDS, drill_pod, job_for, owned_by
 from replace_etcd.models import kinds
 from replace_etcd.models.errors import Conflict, Forbidden, Invalid, NotTried, NotYet, PreconditionFailed
 from replace_etcd.models.remedy import Remedy
@@ -19,9 +19,9 @@ from replace_etcd.steps.toolbox import Toolbox
 RENEWAL_SECONDS = 3.0
 POLL_SECONDS = 1.0
 ALLOW_JOB = Remedy.of(
-    f"allow Job {JOB_NAME}: the Role replace-etcd-members-drill has the permissions",
+    f"allow Job {JOB_NAME}",
     why="a replacement needs no Job, but a drill creates no Pod that could stay behind",
-)
+).otherwise("if you use Helm, set drill=true")
 
 
 class Interrupted(Exception):
@@ -59,6 +59,7 @@ class DrillCluster:
         """Create a Pod in its harmless form, under another name. Any other object is only tried."""
         if dry_run or kind != POD:
             return await self._cluster.create(kind, manifest, namespace, dry_run=True)
+        await self.renew()
         pod = drill_pod(Pod(manifest), self.selectors)
         try:
             await self._cluster.create(POD, pod, namespace, dry_run=True)

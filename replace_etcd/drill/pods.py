@@ -10,11 +10,11 @@ from replace_etcd.drill.edits import verdicts_of
 from replace_etcd.etcd.client import output_of
 from replace_etcd.etcd.etcdctl import etcdctl
 from replace_etcd.kubernetes.cluster import POD, ReadOnly
+from replace_etcd.kubernetes.drill_pod import outside_services
 from replace_etcd.kubernetes.edits.patches import UNFENCED
 from replace_etcd.kubernetes.edits.stateful_set import read_stateful_set
 from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.kubernetes.pods import lifecycle, wrapper
-from replace_etcd.kubernetes.pods.drill_pod import outside_services
 from replace_etcd.kubernetes.pods.new_pod import new_pod, try_admission
 from replace_etcd.kubernetes.pods.trial_pod import RUN, can_mount_volume
 from replace_etcd.kubernetes.pods.utility_image import NOT_ADMITTED

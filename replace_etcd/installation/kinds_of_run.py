@@ -21,12 +21,14 @@ NAME = "kinds of run"
 IN_PLACE = "replacement in place"
 RUNBOOK = "replacement by the runbook"
 MOVE = "move to a new volume"
+DRILL = "drill"
 REPAIR = "repair"
 RESTORE = "restore"
 HELM_VALUES = {
     IN_PLACE: "patchPods=true",
     RUNBOOK: "userClusters",
     MOVE: "clusterWide=true,newVolumes=true,createClaims=true",
+    DRILL: "drill=true",
     REPAIR: "recovery=true",
     RESTORE: "recovery=true",
 }
@@ -35,7 +37,7 @@ HELM_VALUES = {
 async def check_kinds_of_run(
     tools: Toolbox, named: Sequence[Settings], namespace: str, *, is_vendors: bool
 ) -> list[Check]:
-    """Report the possible kinds, and warn of each other kind. `named` has one `Settings` per etcd, with its names."""
+    """Report the permitted kinds, and warn of each other kind. `named` has one `Settings` per etcd, with its names."""
     needed: dict[str, list[Right]] = defaultdict(list)
     for settings in named:
         for kind, kind_rights in _rights_by_kind(settings, namespace, is_vendors=is_vendors).items():
@@ -55,9 +57,9 @@ async def check_kinds_of_run(
             warnings[kind] = Check.warn(kind, rights.evidence_of(missing, len(kind_rights)), remedy)
 
     where = f"in {namespace or 'every namespace'}"
-    if possible := [kind for kind in needed if kind not in warnings]:
-        return [Check.ok(NAME, f"possible {where}: {enumerated(possible)}"), *warnings.values()]
-    return [Check.warn(NAME, f"no kind is possible {where}", rights.GRANT), *warnings.values()]
+    if permitted := [kind for kind in needed if kind not in warnings]:
+        return [Check.ok(NAME, f"permitted {where}: {enumerated(permitted)}"), *warnings.values()]
+    return [Check.warn(NAME, f"no kind is permitted {where}", rights.GRANT), *warnings.values()]
 
 
 def _rights_by_kind(settings: Settings, namespace: str, *, is_vendors: bool) -> dict[str, list[Right]]:
@@ -72,6 +74,7 @@ def _rights_by_kind(settings: Settings, namespace: str, *, is_vendors: bool) -> 
     by_default, replacement = (RUNBOOK, runbook) if is_vendors else (IN_PLACE, in_place)
     return {
         by_default: replacement,
+        DRILL: [*replacement, *rights.drill_rights(namespace)],
         MOVE: [*replacement, *rights.new_volume_rights(namespace), *rights.volume_trial_rights(namespace)],
         REPAIR: [*recovery, *rights.revision_rights(namespace)],
         RESTORE: recovery,

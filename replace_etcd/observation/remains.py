@@ -6,8 +6,8 @@ The deletion of a trial Pod can fail, and a creation without an answer can succe
 import asyncio
 
 from replace_etcd.kubernetes.cluster import CONFIG_MAP, POD
+from replace_etcd.kubernetes.drill_pod import is_of_drill
 from replace_etcd.kubernetes.pods import trial_pod
-from replace_etcd.kubernetes.pods.drill_pod import is_of_drill
 from replace_etcd.models.errors import Forbidden, ReplacementError
 from replace_etcd.runtime.gather import gather
 from replace_etcd.steps.toolbox import Toolbox

@@ -21,6 +21,7 @@ from replace_etcd.temporal.search_attributes import ALL
 from replace_etcd.temporal.task_queues import waits_of
 from tests.support.clients.binaries import beside_python
 from tests.support.scripted.script import Script
+from workflows.drill_etcd import DrillEtcd
 from workflows.engine.delivery import DeliverAudit
 from workflows.inspections import DiagnoseWorker, DiscoverEtcd, SurveyEtcd
 from workflows.recover_etcd import RecoverEtcd
@@ -92,6 +93,7 @@ async def running_script(client: Client, script: Script, **options: Any) -> Asyn
             workflows=[
                 ReplaceEtcdReplica,
                 RecoverEtcd,
+                DrillEtcd,
                 RestoreInterruptedReplacement,
                 DeliverAudit,
                 DiagnoseWorker,

@@ -57,6 +57,7 @@
        lacked have to be asked for. */}}
 {{- if not .Values.patchPods }}{{ $off = append $off "patch-pods" }}{{ end }}
 {{- if not .Values.createClaims }}{{ $off = append $off "create-claims" }}{{ end }}
+{{- if not .Values.drill }}{{ $off = append $off "drill" }}{{ end }}
 {{- if not .Values.readLogs }}{{ $off = append $off "read-logs" }}{{ end }}
 {{- /* For these namespaces, recovery=true grants the earlier pod templates. */}}
 {{- $rulesOff := list (dict "apiGroups" (list "apps") "resources" (list "controllerrevisions") "verbs" (list "get" "list")) }}

@@ -4,9 +4,11 @@ from temporalio.client import Client
 from temporalio.service import RPCError, RPCStatusCode
 
 from replace_etcd.cli import connection, invocation, options, requests
+from replace_etcd.cli.console import new_console
 from replace_etcd.cli.exits import Exit, async_command, print_message
 from replace_etcd.cli.render import json_output
 from replace_etcd.cli.render.plan import print_doctor_report
+from replace_etcd.cli.render.text import print_lines
 from replace_etcd.models.commands import ours
 from replace_etcd.models.doctor import DoctorReport, DoctorRequest
 from replace_etcd.models.plan import Check, Verdict
@@ -23,8 +25,9 @@ async def doctor(*, user_cluster: options.UserCluster = None, as_json: options.A
 
     Does Temporal have the namespace, the search attributes and updates? Does a worker
     poll? Can it reach the cluster? Are the permissions granted (with --user-cluster
-    also in its namespace) and the settings complete? Exit codes: 0 no check refuses,
-    though there may be warnings; 1 no worker; 3 a check refuses.
+    also in its namespace) and the settings complete? Only `drill` tries a replacement.
+    Exit codes: 0 no check refuses, though there may be warnings; 1 no worker; 3 a check
+    refuses.
     """
     request = requests.validated(DoctorRequest, {"user_cluster": user_cluster})
     task_queue = connection.task_queue()
@@ -56,7 +59,12 @@ async def doctor(*, user_cluster: options.UserCluster = None, as_json: options.A
     if report is None:
         print_message(replacements.no_worker(task_queue))
         return Exit.FAILED
-    return Exit.REFUSED if _refuses(checks) else Exit.OK
+    if _refuses(checks):
+        return Exit.REFUSED
+    if not as_json:
+        drill = ours("drill", user_cluster=user_cluster or "NAMESPACE")
+        print_lines(new_console(), ["doctor starts no Pod; to try whether a replacement would work:", drill])
+    return Exit.OK
 
 
 async def _ask_worker(client: Client, task_queue: str, request: DoctorRequest) -> DoctorReport:

@@ -10,9 +10,9 @@ import asyncio
 from collections.abc import Awaitable, Callable
 
 from replace_etcd.kubernetes.cluster import POD, Eviction, gone
+from replace_etcd.kubernetes.drill_pod import is_of_drill
 from replace_etcd.kubernetes.edits.patches import ChangePermit
 from replace_etcd.kubernetes.objects import Pod
-from replace_etcd.kubernetes.pods.drill_pod import is_of_drill
 from replace_etcd.kubernetes.shapes.hosted_etcd import is_etcd_pod
 from replace_etcd.models.errors import ClusterError, DrainBlocked, NotYet, OutcomeUnknown
 from replace_etcd.models.failure import Failure

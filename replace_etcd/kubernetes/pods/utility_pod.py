@@ -4,6 +4,7 @@ import posixpath
 from collections.abc import Sequence
 from typing import Any
 
+from replace_etcd.kubernetes.drill_pod import is_of_drill
 from replace_etcd.kubernetes.objects import (
     Container,
     ContainerStatus,
@@ -69,8 +70,9 @@ def mounts_data(target: ReplacementTarget) -> bool:
 
 
 def uses_data(pod: Pod, target: ReplacementTarget) -> bool:
-    """Whether the pod may use the directories that the wipe empties."""
-    return reaches_data(pod, target.data_volume, [target.data_path, target.log_path], node=target.node)
+    """Whether the pod may use the directories that the wipe empties. A drill's Pod only lists them."""
+    paths = [target.data_path, target.log_path]
+    return not is_of_drill(pod) and reaches_data(pod, target.data_volume, paths, node=target.node)
 
 
 def access_in_utility_pod(target: Target, settings: Settings) -> EtcdctlAccess:

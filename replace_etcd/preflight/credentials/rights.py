@@ -7,6 +7,7 @@ with what `deploy/` grants.
 from collections.abc import Iterable
 from dataclasses import dataclass
 
+from replace_etcd.kubernetes.drill_pod import JOB_NAME
 from replace_etcd.kubernetes.edits.disruption_budget import usual_budget_name
 from replace_etcd.kubernetes.placement.nodes import NODE_LEASES
 from replace_etcd.kubernetes.shapes.flag_in_config_map import copy_name
@@ -173,6 +174,18 @@ def new_volume_rights(user_cluster: str) -> list[Right]:
 def volume_trial_rights(user_cluster: str) -> list[Right]:
     """Return the permission to try a new volume before the removal. It is optional if the node is dead."""
     return [Right("create", "", "persistentvolumeclaims", namespace=user_cluster)]
+
+
+def drill_rights(user_cluster: str) -> list[Right]:
+    """Return the permissions that a drill needs beside a replacement's: for its Job, and to avoid the Services."""
+    return [
+        Right("create", "batch", "jobs", namespace=user_cluster),
+        *(
+            Right(verb, "batch", "jobs", namespace=user_cluster, name=JOB_NAME)
+            for verb in ("get", "patch", "delete")
+        ),
+        Right("list", "", "services", namespace=user_cluster),
+    ]
 
 
 def pod_volume_rights(user_cluster: str) -> list[Right]:

@@ -4,9 +4,9 @@ import posixpath
 from contextlib import suppress
 
 from replace_etcd.kubernetes.cluster import JOB, POD, CommandResult, ReadOnly
+from replace_etcd.kubernetes.drill_pod import is_of_drill
 from replace_etcd.kubernetes.objects import NotFound, Pod
 from replace_etcd.kubernetes.pods import lifecycle, trial_pod
-from replace_etcd.kubernetes.pods.drill_pod import is_of_drill
 from replace_etcd.kubernetes.pods.utility_pod import (
     CONTAINER,
     DATA,

@@ -16,6 +16,7 @@ INPUT_MODELS = {
     "ReplaceEtcdReplica": "request.ReplacementRequest",
     "ReplaceFailedReplicas": "failed_replicas.FailedReplicasRequest",
     "RecoverEtcd": "recovery.RecoveryRequest",
+    "DrillEtcd": "drill.DrillRequest",
     "RestoreInterruptedReplacement": "janitor.RestoreRequest",
     "DiagnoseWorker": "doctor.DoctorRequest",
     "DiscoverEtcd": "discovery.DiscoveryRequest",

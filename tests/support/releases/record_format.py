@@ -23,6 +23,7 @@ TESTS = {
     ],
     "audit_and_notifications": ["unreachable_audit_delays_nothing_and_gets_all_events_later"],
     "dead_node": ["taint_is_named_and_set_only_on_request"],
+    "drill": ["a_drill_without_obstacle_passes", "a_drill_that_has_not_passed_fails_with_its_result"],
     "in_place": [
         "a_rollback_releases_the_pod_and_does_not_hide_a_lost_quorum",
         "a_run_that_is_left_after_the_removal_keeps_the_pod_held",

@@ -28,7 +28,7 @@ def installations():
     files = [FILE, *FILE.parent.glob("recovery/*/rbac.yaml")]
     manifests = {
         CHART: chart("snapshotClaim", "recovery=true"),
-        GKE_CHART: chart("userClusters", "recovery=true"),
+        GKE_CHART: chart("userClusters", "recovery=true", "drill=true"),
         TENANT: chart("snapshotClaim", "recovery=true", "clusterWide=false"),
         PROCESS: "\n---\n".join(file.read_text() for file in files),
     }

@@ -41,6 +41,6 @@ FORWARD_STEPS = (
     - REPORTING
     - JANITOR
     - OF_RECOVERY
-    - {"diagnose", "discover_etcd", "survey_etcd", "check_approval", "examine_reset"}
+    - {"diagnose", "discover_etcd", "survey_etcd", "check_approval", "examine_reset", "drill"}
 )
 """The forward steps of a replacement."""

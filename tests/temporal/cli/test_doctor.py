@@ -38,6 +38,16 @@ async def test_reports_the_checks_of_the_worker(client: Client, terminal: Termin
     assert script.inputs["diagnose"] == {"user_cluster": "uc"}
 
 
+async def test_points_to_the_drill_for_what_it_has_not_tried(
+    client: Client, terminal: Terminal, script: Script
+) -> None:
+    script.answers["diagnose"] = DoctorResult(checks=[], host="worker-0", version=__version__)
+    async with working(client, script):
+        answer = await terminal("doctor", "--user-cluster", "uc")
+    assert answer.code == 0
+    assert "replace-etcd drill " in answer.out.splitlines()[-1]
+
+
 async def test_a_worker_of_another_release_is_named(
     client: Client, terminal: Terminal, script: Script
 ) -> None:

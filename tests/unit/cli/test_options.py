@@ -20,7 +20,7 @@ from replace_etcd.models.result import Outcome
 
 COMMANDS = (
     *("plan", "start", "recover", "take-over", "approve", "decline", "resolve", "abort", "confirm-node-down"),
-    *("watch", "status", "list", "doctor", "discover", "survey"),
+    *("watch", "status", "list", "doctor", "drill", "discover", "survey"),
 )
 
 

@@ -78,4 +78,6 @@ async def test_doctor_names_the_switch_or_the_setting_that_a_kind_of_run_lacks()
     assert [*await impossible({right for right in granted if right.resource != "controllerrevisions"})] == [
         "repair"
     ]
+    without_jobs = await impossible({right for right in granted if right.resource != "jobs"})
+    assert [(name, "drill=true" in check.remedy) for name, check in without_jobs.items()] == [("drill", True)]
     assert "name a namespace" in (await impossible(granted, namespace=""))["repair"].remedy

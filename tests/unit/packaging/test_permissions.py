@@ -51,6 +51,7 @@ def switches(namespace: str) -> dict[str, set[Right]]:
         "patchPods": set(needed.pod_volume_rights(namespace)),
         "createClaims": set(needed.volume_trial_rights(namespace)),
         "readNamespaces": set(needed.lock_rights()),
+        "drill": set(needed.drill_rights(namespace)),
     }
 
 
@@ -148,7 +149,9 @@ def test_a_switch_removes_its_own_permissions(tool: str, switch: str, tmp_path: 
 @HELM
 @pytest.mark.parametrize("off", [[*SWITCHES], ["readLogs"]])
 def test_the_switches_apply_to_gke_on_prem(off: list[str]) -> None:
-    values = {"userClusters": ["123"]} | dict.fromkeys(SINCE_0_2_0, True) | dict.fromkeys(off, False)
+    values = (
+        {"userClusters": ["123"]} | dict.fromkeys([*SINCE_0_2_0, "drill"], True) | dict.fromkeys(off, False)
+    )
     unused = {Right("list", "networking.k8s.io", "networkpolicies", namespace="123")}
     kept = [rights - unused for name, rights in switches("123").items() if name not in off]
     wanted = set(needed.rights(Settings(), "123", whole_node=False)).union(*kept)
@@ -234,6 +237,7 @@ def test_the_permissions_follow_the_name_of_the_record() -> None:
         "",
         "lock",
         "lock-options",
+        "replace-etcd-drill",
     }
 
 
@@ -287,7 +291,7 @@ def test_rbac_yaml_has_gained_only_what_the_upgrade_page_names() -> None:
     now = list(yaml.safe_load_all((DEPLOY / "kubernetes/rbac.yaml").read_text()))
     gained = granted(now) - granted(released("user-cluster-1"))
     assert gained == set(needed.revision_rights("user-cluster-1")).union(
-        *(switches("user-cluster-1")[name] for name in SINCE_0_2_0)
+        *(switches("user-cluster-1")[name] for name in (*SINCE_0_2_0, "drill"))
     )
     new, _ = section((ROOT / "CHANGELOG.md").read_text(), "New permissions").split("| you installed")
     assert [quoted(row[1]) for row in rows(new)] == [[name] for name in SINCE_0_2_0]

@@ -5,6 +5,7 @@ import pytest
 from replace_etcd.observation.permissions import Right
 from replace_etcd.preflight.credentials.rights import (
     copy_rights,
+    drill_rights,
     event_rights,
     lock_rights,
     log_rights,
@@ -26,7 +27,11 @@ SETTINGS = Settings()
 def all_rights(*, whole_node: bool) -> list[Right]:
     optional = [*event_rights(USER_CLUSTER), *template_rights(USER_CLUSTER), *name_rights(USER_CLUSTER)]
     optional += [*log_rights(USER_CLUSTER), *lock_rights(), *pod_volume_rights(USER_CLUSTER)]
-    optional += [*volume_trial_rights(USER_CLUSTER), *revision_rights(USER_CLUSTER)]
+    optional += [
+        *volume_trial_rights(USER_CLUSTER),
+        *revision_rights(USER_CLUSTER),
+        *drill_rights(USER_CLUSTER),
+    ]
     new_volume = [*new_volume_rights(USER_CLUSTER), *copy_rights(SETTINGS, USER_CLUSTER)]
     return [*rights(SETTINGS, USER_CLUSTER, whole_node=whole_node), *optional, *new_volume]
 

@@ -9,6 +9,7 @@ from tests.unit.wiring.transcript import approved, approved_cases
 CASES = [*STEPS, *RUNS]
 TESTED_ELSEWHERE = {
     "preflight",
+    "drill",
     "diagnose",
     "discover_etcd",
     "survey_etcd",

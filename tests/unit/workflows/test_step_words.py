@@ -7,7 +7,16 @@ from importlib import import_module
 import activities
 from replace_etcd.models.step_words import STEP_WORDS
 
-WITHOUT_A_RUN = {"audit_log", "discovery", "doctor", "etcd_health", "janitor", "notifications", "runs"}
+WITHOUT_A_RUN = {
+    "audit_log",
+    "discovery",
+    "doctor",
+    "drill",
+    "etcd_health",
+    "janitor",
+    "notifications",
+    "runs",
+}
 IN_THE_BACKGROUND = {"stand_guard", "let_survivors_start", "look_after_etcd", "let_go_of_deleted_etcd"}
 ONLY_IN_STORED_AUDITS = {"delete_pod_disruption_budget"}
 

@@ -189,3 +189,30 @@ metadata:
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: replace-etcd-members-create-claims}
 subjects:
   - {kind: ServiceAccount, name: replace-etcd, namespace: replace-etcd}
+---
+# For `drill`: a Job that owns the drill's Pods, and the Services that must not select those Pods.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: replace-etcd-members-drill
+  labels: {replace-etcd/optional: drill}
+rules:
+  - apiGroups: [batch]
+    resources: [jobs]
+    verbs: [create]
+  - apiGroups: [batch]
+    resources: [jobs]
+    resourceNames: [replace-etcd-drill]
+    verbs: [get, patch, delete]
+  - apiGroups: [""]
+    resources: [services]
+    verbs: [list]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: replace-etcd-members-drill
+  labels: {replace-etcd/optional: drill}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: replace-etcd-members-drill}
+subjects:
+  - {kind: ServiceAccount, name: replace-etcd, namespace: replace-etcd}
