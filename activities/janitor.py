@@ -211,7 +211,7 @@ class JanitorActivities(Activities):
                 must_not_be_taken_by_hand(record)
                 return record
             await self._must_be_free(record, input)
-            await wait_for_lease_end(record)
+            await wait_for_lease_end(self._tools, config_map, record)
             taken = self._assign_to_this_run(record, input)
             data = record_data(self._tools, taken)
             with suppress(Conflict):  # the last holder has just released the record: read it again

@@ -279,7 +279,9 @@ class NodeActivities(Activities):
                 input.is_budget_strict or target.is_removed or target.follows_earlier_removal
             ):
                 # The strict PDB, which now protects the survivors, would block this eviction forever.
+                await attempt.check_before_change()
                 await self._delete(target)
+                attempt.settled()
             elif not eviction.admitted:
                 raise ClusterError(eviction.status, "TooManyRequests", eviction.reason)
         if eviction.gone:
@@ -304,12 +306,14 @@ class NodeActivities(Activities):
         try:
             if target.edit_policy.evicts_pod:
                 grace = self._tools.settings.eviction_grace_seconds
-                return await self._tools.cluster.evict(
+                eviction = await self._tools.cluster.evict(
                     target.user_cluster, target.replica, uid=target.pod_uid, grace=grace
                 )
-            await self._delete(target)
-            return Eviction(admitted=True)
+            else:
+                await self._delete(target)
+                eviction = Eviction(admitted=True)
         except Conflict:
+            attempt.settled()
             # A new pod has the same name: it was re-created after our eviction, or after somebody else's.
             pod = await self._tools.cluster.get(POD, target.replica, target.user_cluster)
             if pod is not None and pod.uid == target.pod_uid:
@@ -317,6 +321,8 @@ class NodeActivities(Activities):
                     f"the API server refused the eviction of pod {target.replica} as a conflict"
                 ) from None
             return Eviction(admitted=True, gone=True)
+        attempt.settled()
+        return eviction
 
     @step(
         start_to_close_timeout=RequestLimit("drain"),

@@ -105,7 +105,9 @@ class PodDisruptionBudgetActivities(Activities):
         if budget is None:
             manifest = await self._strict_budget(input)
             await attempt.check_before_change()
-            return await self._tools.cluster.create(PDB, manifest, input.target.user_cluster)
+            created = await self._tools.cluster.create(PDB, manifest, input.target.user_cluster)
+            attempt.settled()
+            return created
         return await self._patch(attempt, input, lambda found: strict_patch(found, input), budget)
 
     @step(
@@ -143,6 +145,7 @@ class PodDisruptionBudgetActivities(Activities):
             if budget is None:
                 await attempt.check_before_change()
                 budget = await self._tools.cluster.create(PDB, wanted, input.target.user_cluster)
+                attempt.settled()
             budget = await self._patch(attempt, input, lambda found: restoring_patch(found, wanted), budget)
         return result_of_restoring(input.target, budget, wanted)
 

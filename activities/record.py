@@ -213,7 +213,7 @@ async def _find_or_take_over(tools: Toolbox, input: FencedInput, wanted: Record)
             f"another {wanted.kind.noun} is under way: {record.workflow_id} is in phase {record.phase.value} since "
             f"{record.updated_at:%Y-%m-%d %H:%M:%S} UTC (ConfigMap {tools.settings.record})"
         )
-    await ownership.wait_for_lease_end(record)
+    await ownership.wait_for_lease_end(tools, config_map, record)
     # The new record inherits the progress, such as the `furthest` phase reached. The undo of an unfinished restore
     # inherits nothing, because it has yet to switch the volumes back to their old data.
     is_undo = record.action is not wanted.action

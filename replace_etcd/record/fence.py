@@ -7,7 +7,8 @@ its lease (`until`). The rules (docs/contributors/fencing.md, rules 1 to 3):
 - An attempt takes the record by compare-and-swap. It is stale, and fails with `LockLost`, if the record names a later
   attempt, a later step or a newer run.
 - Before taking the record, it waits for the whole length of the previous holder's lease, unless the workflow has
-  received the result of the holder's step. Holder and successor each count on their own clock.
+  received the result of the holder's step. Holder and successor each count on their own clock. If the record is
+  written meanwhile, as by a holder that releases it, the attempt begins again with that version.
 - Right before each change, it checks that it still has the record, and renews a lease that is running out.
 - If no earlier attempt can be alive, it may defer taking the record until its first change. The compare-and-swap then
   serves as the check for that change, and a worker that dies earlier leaves no lease to wait for.
@@ -49,6 +50,7 @@ from replace_etcd.record.ownership import (
     must_not_be_taken_by_hand,
     wait_for_lease_end,
 )
+from replace_etcd.runtime.gather import uninterrupted
 from replace_etcd.steps.toolbox import Toolbox
 from replace_etcd.stored import record_from
 from replace_etcd.temporal.runs import Chain
@@ -91,15 +93,19 @@ class Attempt:
         if self.namespace_is_gone:
             return
         self._changes_in_flight += 1
-        async with self._lock:
-            if phase is not None:
-                await self._update({"phase": phase, "furthest": phase})
-            elif self.is_deferred:
-                await self.begin()
-            elif not self._is_running_out:  # otherwise the renewal below is the check
-                self._must_be_ours((await self.read())[1])
-            if self._is_running_out and not self.namespace_is_gone:  # also after a slow response
-                await self._update({})
+        try:
+            async with self._lock:
+                if phase is not None:
+                    await self._update({"phase": phase, "furthest": phase})
+                elif self.is_deferred:
+                    await self.begin()
+                elif not self._is_running_out:  # otherwise the renewal below is the check
+                    self._must_be_ours((await self.read())[1])
+                if self._is_running_out and not self.namespace_is_gone:  # also after a slow response
+                    await self._update({})
+        except BaseException:
+            self.settled()  # the caller sends nothing
+            raise
 
     @property
     def _is_running_out(self) -> bool:
@@ -168,19 +174,20 @@ class Attempt:
                 claim |= {"phase": record.phase, "furthest": record.furthest}
             # If somebody has changed or deleted the record since the read, the loop reads and judges it again.
             with suppress(Conflict, RecordGone):
-                await self._write(config_map, record.model_copy(update=claim))
+                # A cancelled attempt has to know whether it has the record, or it could not release the record.
+                await uninterrupted(self._write(config_map, record.model_copy(update=claim)))
                 self.is_deferred = False
                 return record
 
     async def wait_for_turn(self) -> tuple[ConfigMap, Record]:
         """Return the record once no earlier attempt can change anything; `LockLost` if this attempt is stale."""
-        config_map, record = self._cached_record() or await self._read_or_create()
-        await self._must_not_be_stale(record)
-        has_ended = self._input.fence.has_seen_the_end_of(record.run_id, record.generation)
-        # If the record has this attempt's token, the attempt's own write has succeeded and only its response was lost.
-        if not has_ended and record.attempt != self.token:
-            await wait_for_lease_end(record)
-        return config_map, record
+        while True:
+            config_map, record = self._cached_record() or await self._read_or_create()
+            await self._must_not_be_stale(record)
+            has_ended = self._input.fence.has_seen_the_end_of(record.run_id, record.generation)
+            is_ours = record.attempt == self.token  # our write has succeeded, and only its response was lost
+            if has_ended or is_ours or await wait_for_lease_end(self._tools, config_map, record):
+                return config_map, record
 
     def _cached_record(self) -> tuple[ConfigMap, Record] | None:
         """Return this worker's cached copy of the record, if an earlier step of this run wrote it. This saves a read.
@@ -390,8 +397,8 @@ async def fenced(
     After an error the record is released, unless a change may still be in flight: then the lease has to expire.
     """
     attempt = Attempt(tools, input, changes=changes)
-    await (attempt.begin_or_defer() if defer else attempt.begin())
     try:
+        await (attempt.begin_or_defer() if defer else attempt.begin())
         yield attempt
         if writes_phase:
             await attempt.take_if_deferred()

@@ -48,6 +48,16 @@ async def first_of(*works: Awaitable[Any]) -> Any:
     return next(task for task in tasks if task in done).result()
 
 
+async def uninterrupted(work: Work[A]) -> A:
+    """Run `work` to its end, and raise a cancellation only then."""
+    task = asyncio.create_task(work)
+    try:
+        return await asyncio.shield(task)
+    except asyncio.CancelledError:
+        await asyncio.gather(task, return_exceptions=True)
+        raise
+
+
 async def after_earlier(running: dict[B, asyncio.Task[A]], key: B, work: Callable[[], Work[A]]) -> A:
     """Run `work` once earlier work with the same key has ended. Cancelling the caller does not cancel the work."""
 

@@ -38,6 +38,8 @@ class Toolbox:
     records: dict[str, tuple[ConfigMap, Record]] = field(default_factory=dict)
     """A cache of the record as this worker last wrote it, by user cluster; it saves the next step a read."""
     recovery_records: dict[str, tuple[ConfigMap, Record]] = field(default_factory=dict)
+    first_read: dict[str, tuple[tuple[str, str], float]] = field(default_factory=dict)
+    """By user cluster, the UID and resourceVersion of the record whose lease was last awaited, and since when."""
     without_shell: set[str] = field(default_factory=set)
     """The user clusters whose etcd image has no shell, so that each exec can run only one `etcdctl` command."""
     asked_apart: set[str] = field(default_factory=set)

@@ -4,6 +4,7 @@ import asyncio
 import dataclasses
 from collections.abc import Awaitable, Callable
 from datetime import timedelta
+from unittest.mock import patch
 
 import pytest
 from temporalio.testing import ActivityEnvironment
@@ -35,6 +36,7 @@ from replace_etcd.models.plan import Backup, Member
 from replace_etcd.models.record import TAKEN_BY_HAND, Record
 from replace_etcd.models.result import Outcome
 from replace_etcd.models.steps import EndInput, RemovalInput, StepInput, UncordonInput
+from replace_etcd.record import ownership
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.steps.toolbox import TemporalIdentity, Toolbox
 from replace_etcd.temporal.runs import Chain
@@ -70,6 +72,83 @@ async def test_retry_waits_until_the_previous_attempt_can_no_longer_act(harness:
     await write(harness, attempt="the-twin", generation=input.fence.generation, until=until)
     await harness.run(NodeActivities(harness.tools).cordon_node, input)
     assert now() > until
+
+
+@pytest.mark.parametrize("cancelled", ["between changes", "in a check", "in a request"])
+async def test_waiting_compensation_begins_when_a_cancelled_attempt_has_no_request_in_doubt(
+    harness: ActivityHarness, monkeypatch: pytest.MonkeyPatch, cancelled: str
+) -> None:
+    """As after a timeout of a step: Temporal starts the compensation before the attempt hears of its end."""
+    await harness.claim()
+    step, undoing = harness.input(StepInput), harness.input(UncordonInput, Phase.ROLLING_BACK)
+    is_stuck, reports, attempts = asyncio.Event(), asyncio.Queue(), []
+    monkeypatch.setattr(ownership, "report_progress", reports.put_nowait)
+
+    async def stick():
+        is_stuck.set()
+        await asyncio.Future()
+
+    async def act():
+        async with fenced(harness.tools, step) as attempt:
+            attempts.append(attempt)
+            await attempt.check_before_change()
+            if cancelled != "in a request":
+                attempt.settled()
+            if cancelled == "in a check":
+                with patch.object(attempt, "read", stick):
+                    await attempt.check_before_change()
+            await stick()
+
+    async def take_turns():
+        acting = asyncio.create_task(act())
+        await is_stuck.wait()
+        compensation = asyncio.create_task(Attempt(harness.tools, undoing).begin())
+        await reports.get()
+        acting.cancel()
+        await asyncio.wait([acting])
+        if cancelled == "in a request":
+            for _ in range(3):
+                await reports.get()
+            assert not compensation.done()
+            assert (await read(harness))[1].attempt == attempts[0].token
+            compensation.cancel()
+            return
+        await compensation
+        assert reports.qsize() < 20, "it has waited for most of the lease"
+        with pytest.raises(LockLost):
+            await attempts[0].check_before_change()
+
+    await in_an_activity(take_turns)
+
+
+async def test_attempt_that_is_cancelled_while_it_takes_the_record_releases_it(
+    harness: ActivityHarness, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """As after Ctrl-C and `abort`: the step's retry hears of the cancellation with its first heartbeat."""
+    await harness.claim()
+    replace, cancels = harness.tools.cluster.replace, []
+
+    async def answer_late(*request):
+        replaced = await replace(*request)
+        if cancels:
+            cancels.pop()()
+            await read(harness)
+        return replaced
+
+    async def act():
+        async with fenced(harness.tools, harness.input(StepInput)):
+            pytest.fail("the cancellation was lost")
+
+    async def cancel():
+        acting = asyncio.create_task(act())
+        cancels.append(acting.cancel)
+        with pytest.raises(asyncio.CancelledError):
+            await acting
+
+    monkeypatch.setattr(harness.tools.cluster, "replace", answer_late)
+    await in_an_activity(cancel)
+    _, record = await read(harness)
+    assert (record.generation, record.attempt, record.lease) == (2, "", timedelta())
 
 
 def seeing_ends(input: StepInput, *unsettled: int) -> StepInput:
