@@ -260,10 +260,8 @@ class RestoreInterruptedReplacement:
             ]
         )
 
-    def _publish(self, upserts_phase: bool = True) -> None:
-        """Update the search attribute of the phase, and the page in the Web UI."""
-        if upserts_phase and self._steps.phase is not Phase.PREFLIGHT:
-            workflow.upsert_search_attributes([PHASE.value_set(self._steps.phase.value)])
+    def _publish(self) -> None:
+        """Update the page in the Web UI."""
         show_page(restored_details(self._records, self._steps.journal.done, self._steps.journal.current))
 
 

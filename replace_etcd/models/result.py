@@ -62,6 +62,8 @@ class Step(WithReasons):
     finished_at: datetime
     attempts: int
     note: Worded = ""
+    undoes: IfSet[list[str]] = []
+    """For a compensation, the names of the steps that it undoes."""
     failure: Annotated[FailureBehindText, behind("failure", "error")] = None
     replica_error: Internal[Wording | None] = Field(default=None, alias="internal:replica_error")
     """If this step stands for a fleet's replica: its error, of which the fleet has only the shortened text."""

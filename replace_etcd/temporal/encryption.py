@@ -26,11 +26,14 @@ from temporalio.contrib.pydantic import pydantic_data_converter
 from temporalio.converter import (
     ActivitySerializationContext,
     DataConverter,
+    DefaultFailureConverter,
     DefaultFailureConverterWithEncodedAttributes,
     PayloadCodec,
+    PayloadConverter,
     SerializationContext,
     WithSerializationContext,
 )
+from temporalio.exceptions import FailureError
 
 from replace_etcd.temporal.encryption_keys import SETTING, KeyFile
 
@@ -120,16 +123,29 @@ class Encryption(PayloadCodec):
         return Payload.FromString(data)
 
 
+class _Failures(DefaultFailureConverter):
+    """Records an error that is raised for Temporal without its stack trace and its causes. A bug keeps both."""
+
+    def to_failure(
+        self, exception: BaseException, payload_converter: PayloadConverter, failure: Failure
+    ) -> None:
+        if isinstance(exception, FailureError):
+            exception.__traceback__ = exception.__cause__ = None
+        super().to_failure(exception, payload_converter, failure)
+
+
+class _EncodedFailures(_Failures, DefaultFailureConverterWithEncodedAttributes):
+    pass
+
+
 def data_converter(encryption: Encryption, *, encrypts: bool, compresses: bool = False) -> DataConverter:
     """Return the data converter of every client. `encrypts` says whether `encryption` has a key file.
 
     A codec sees only payloads, so with `encrypts` the message and the stack trace of an error are moved into a payload.
     """
     codec = Compression(encryption) if compresses else encryption
-    converter = replace(pydantic_data_converter, payload_codec=codec)
-    if not encrypts:
-        return converter
-    return replace(converter, failure_converter_class=DefaultFailureConverterWithEncodedAttributes)
+    failures = _EncodedFailures if encrypts else _Failures
+    return replace(pydantic_data_converter, payload_codec=codec, failure_converter_class=failures)
 
 
 def encryption_of(converter: DataConverter) -> Encryption:

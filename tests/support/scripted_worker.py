@@ -10,13 +10,13 @@ import pytest
 from temporalio.api.enums.v1 import IndexedValueType
 from temporalio.api.operatorservice.v1 import AddSearchAttributesRequest
 from temporalio.client import Client, WorkflowFailureError, WorkflowHandle
-from temporalio.contrib.pydantic import pydantic_data_converter
 from temporalio.exceptions import ApplicationError
 from temporalio.testing import WorkflowEnvironment
 from temporalio.worker import UnsandboxedWorkflowRunner, Worker
 
 from replace_etcd.models.janitor import RestoreResult
 from replace_etcd.models.result import ReplacementResult
+from replace_etcd.temporal.encryption import Encryption, data_converter
 from replace_etcd.temporal.search_attributes import ALL
 from replace_etcd.temporal.task_queues import waits_of
 from tests.support.clients.binaries import beside_python
@@ -115,7 +115,7 @@ async def scripted_worker(script: Script) -> AsyncIterator[ScriptedWorker]:
     The workflow sandbox is off, which is a third faster. The replay tests and all tests that run `worker.py` use it.
     """
     async with await WorkflowEnvironment.start_time_skipping(
-        data_converter=pydantic_data_converter,
+        data_converter=data_converter(Encryption(None), encrypts=False),
         test_server_existing_path=beside_python("temporal-test-server"),
     ) as environment:
         kinds = {key.name: IndexedValueType.ValueType(key.indexed_value_type.value) for key in ALL}

@@ -12,7 +12,6 @@ from typing import Any, ClassVar, TypeVar
 
 from pydantic import BaseModel, ValidationError
 from temporalio import workflow
-from temporalio.api.failure.v1 import ApplicationFailureInfo, Failure
 from temporalio.common import RawValue
 from temporalio.exceptions import ApplicationError
 
@@ -41,16 +40,7 @@ def accept(kind: type[M], submitted: Any) -> M:
         return kind.model_validate(submitted)
     except ValidationError as error:
         reason = invalid_input(error, kind) if submitted else NO_INPUT
-        raise _WithoutStackTrace(reason, type="InvalidInput", non_retryable=True) from None
-
-
-class _WithoutStackTrace(ApplicationError):
-    """An error that is recorded without a stack trace, which the Web UI would show."""
-
-    @property
-    def failure(self) -> Failure:
-        info = ApplicationFailureInfo(type=self.type or "", non_retryable=self.non_retryable)
-        return Failure(message=self.message, application_failure_info=info)
+        raise ApplicationError(reason, type="InvalidInput", non_retryable=True) from None
 
 
 class Rejections:
@@ -171,16 +161,11 @@ class TakesAnswers:
 
     def validate_update(self, name: str, data: Any) -> None:
         """Reject an update that fails a check."""
-        try:
-            # A page that shows a question names that question, by its deadline, in the ID of the update.
-            update, question = workflow.current_update_info(), self._asker.open
-            if update and is_for_another_question(update.id, question.deadline if question else None):
-                raise ApplicationError(HAS_CHANGED)  # noqa: TRY301 - the answer comes from an outdated page
-            self.check_answer(name, self.read_answer(name, data))
-        except ApplicationError as error:
-            raise _WithoutStackTrace(
-                error.message, type=error.type, non_retryable=error.non_retryable
-            ) from None
+        # A page that shows a question names that question, by its deadline, in the ID of the update.
+        update, question = workflow.current_update_info(), self._asker.open
+        if update and is_for_another_question(update.id, question.deadline if question else None):
+            raise ApplicationError(HAS_CHANGED)
+        self.check_answer(name, self.read_answer(name, data))
 
     async def _take_update(self, name: str, data: Any) -> None:
         """Accept a validated update. If required, an activity first verifies its sender in the audit database."""
@@ -188,7 +173,7 @@ class TakesAnswers:
         if self._must_be_verified(name, answer):
             if why := await self._asker.why_not_accepted(name, answer):
                 self._rejections.note(name, data_of(answer)["by"], why, is_signal=False)
-                raise _WithoutStackTrace(why)
+                raise ApplicationError(why)
             self.validate_update(name, data)  # another answer may have arrived meanwhile
         self.accept_answer(name, answer)
 

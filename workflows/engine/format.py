@@ -1,4 +1,4 @@
-"""Writes the format number into a run's history, and keeps the history of another format from being replayed."""
+"""Keeps a run's history replayable: by a worker of its own format only, and with its workflow tasks apart."""
 
 from temporalio import workflow
 
@@ -20,3 +20,12 @@ def state_format() -> None:
         raise OtherFormat(
             "another release of replace-etcd has begun this run; `replace-etcd doctor` says more"
         )
+
+
+def mark_task() -> None:
+    """Give the current workflow task a command that has no effect: the removal of a memo that does not exist.
+
+    During a replay, Temporal's SDK takes a task without commands for a heartbeat and merges it with the next task,
+    which can reorder an activity's result and an update (temporalio/sdk-core, worker/workflow/history_update.rs).
+    """
+    workflow.upsert_memo({"task": None})

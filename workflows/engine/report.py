@@ -15,6 +15,7 @@ from temporalio.exceptions import ApplicationError
 from workflows.engine.activities import start
 from workflows.engine.answers import Rejections
 from workflows.engine.audit import AuditTrail
+from workflows.engine.format import mark_task
 from workflows.engine.questions import APPROVAL, Questions
 from workflows.engine.request import EtcdRequest
 from workflows.engine.steps import StepRunner
@@ -65,7 +66,7 @@ class RunReport(Generic[RequestT]):
         self._journal = steps.journal
         self._questions = questions
         self._audit = audit
-        self.rejections = Rejections(audit, self.show)
+        self.rejections = Rejections(audit, self.publish)
         self.request: RequestT  # set as soon as the input is accepted
         self.plan: Plan | None = None
         self.snapshot: Snapshot | None = None
@@ -95,17 +96,21 @@ class RunReport(Generic[RequestT]):
                 FAILED_REPLICA.value_set(request.failed_replica or ""),
                 INCIDENT.value_set(keyword(request.incident)),
                 REQUESTED_BY.value_set(keyword(request.requested_by)),
+                PHASE.value_set(self._steps.phase.value),
                 OUTCOME.value_unset(),  # the Web UI's start form copies the attributes of the previous run
             ]
         )
         self._audit.begin(request)
 
-    def show(self, upserts_phase: bool = True) -> None:
-        """Update the page in the Web UI, and with `upserts_phase` the search attribute of the phase."""
+    def publish(self) -> None:
+        """Update the page after an event beside the steps, which may lead to no other command."""
+        mark_task()
+        self.show()
+
+    def show(self) -> None:
+        """Update the page in the Web UI."""
         if self._journal.etcd and self._journal.etcd.failure:
             self._why_down = self._journal.etcd.failure
-        if upserts_phase:
-            workflow.upsert_search_attributes([PHASE.value_set(self._steps.phase.value)])
         show_page(details(workflow.info().workflow_id, self.request, self.plan, self.progress()))
 
     def progress(self) -> Progress:

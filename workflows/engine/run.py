@@ -54,8 +54,8 @@ class BaseRun(Planner, Generic[RequestT, StepsT, ReportT_co]):
         compare_plan: ComparePlan,
     ) -> None:
         self.audit: AuditTrail = AuditTrail(self.publish, self._situation, lambda: self.report.plan)
-        self.steps = steps(self.publish, self.audit.step, self)
-        self.questions = Questions(self.steps, self.audit, self.publish)
+        self.steps = steps(self._show, self.audit.step, self)
+        self.questions = Questions(self.steps, self.audit, self._show)
         self.report: ReportT_co = report(self.steps, self.questions, self.audit)
         self.resets = Resets(self.audit)
         self._compare_plan = compare_plan
@@ -141,9 +141,12 @@ class BaseRun(Planner, Generic[RequestT, StepsT, ReportT_co]):
         is_answered = await self.questions.wait_for_approval(limit)
         return self.questions.why_declined(limit, is_answered=is_answered)
 
-    def publish(self, upserts_phase: bool = True) -> None:
-        """Update the run's page in the Web UI, and the search attribute of its phase."""
-        self.report.show(upserts_phase)
+    def publish(self) -> None:
+        """Update the run's page in the Web UI after an event beside the steps."""
+        self.report.publish()
+
+    def _show(self) -> None:
+        self.report.show()
 
     def _situation(self) -> Situation:
         return self.report.situation()
@@ -273,7 +276,8 @@ class RunWorkflow(TakesAnswers):
                 return
 
     def _handle_cancellation(self) -> None:
-        self._base.audit.note(EventKind.STOP_REQUESTED, by="a cancel of the workflow")
+        if self._base.report.outcome is None:  # an aborted run cancels itself
+            self._base.audit.note(EventKind.STOP_REQUESTED, by="a cancel of the workflow")
         self._base.steps.interruptions.request_stop()
         self._base.publish()
 

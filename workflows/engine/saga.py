@@ -7,7 +7,8 @@ A compensation is a function with its own condition and input. Its declaration n
         await steps.run_compensation(Node.uncordon_node)
 
 A step that has failed may have acted all the same, and another run may have made the change. So the activity of a
-compensation reads the current state first, and reverts only a change that it finds.
+compensation reads the current state first, and reverts only a change that it finds. Its summary in Temporal's history
+and in the audit names the latest step that has made it due, or all its steps if this run has scheduled none of them.
 
 Each procedure lists its compensations in a safe order, which is not the order of the steps in reverse. Replacements,
 recoveries and the janitor all roll back through `roll_back`.
@@ -45,7 +46,9 @@ class Saga(Generic[StepsT]):
         def declare(function: Compensation[StepsT]) -> Compensation[StepsT]:
             if self._is_closed:
                 raise TypeError(f"the compensation {function.__name__} is declared after the rollbacks")
-            self._undoes[function] = {step.__name__ for step in undoes}
+            names = [step.__name__ for step in undoes]
+            self._undoes[function] = {*names}
+            setattr(function, "undoes", names)  # noqa: B010 - mypy knows no such attribute of a function
             return function
 
         return declare
@@ -81,7 +84,9 @@ async def roll_back(
     """Run the compensations that are due, in a procedure's order. `also_due` is for the changes of an earlier run."""
     steps.begin_rollback()
     for compensation in order:
-        if steps.is_due(compensation) or compensation in also_due:
+        if compensation in also_due:
+            steps.make_due(compensation)
+        if steps.is_due(compensation):
             await compensation(steps)
     steps.end_rollback()
 
@@ -99,7 +104,7 @@ def _names_used_by(values: Iterable[object], seen: set[object]) -> set[str]:
     for value in values:
         if (
             isinstance(value, FunctionType)
-            and value.__module__.startswith("workflows.")
+            and value.__module__.startswith(__name__.removesuffix("engine.saga"))
             and value not in seen
         ):
             seen.add(value)

@@ -152,7 +152,7 @@ class SnapshotCopy:
         elif not copying.cancelled() and isinstance(cause := copying.exception().__cause__, ApplicationError):
             self._is_pod_gone = cause.type == PreconditionFailed.type_name
         if self._report.outcome is None:
-            self._report.show()
+            self._report.publish()
 
 
 def _has_succeeded(copying: Copying) -> bool:

@@ -8,6 +8,7 @@ keeps the results, and `interruptions.py` cancels a running step.
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from datetime import timedelta
+from functools import partial
 from typing import Any, Protocol
 
 from pydantic import BaseModel
@@ -17,6 +18,7 @@ from temporalio.workflow import ActivityCancellationType
 
 from workflows.engine.activities import Activity, InputT, ResultT, Timeouts, config_of, timeouts_of
 from workflows.engine.errors import StepFailed, Stopped, failure_of
+from workflows.engine.format import mark_task
 from workflows.engine.interruptions import Interruptions
 from workflows.engine.journal import Journal
 
@@ -30,10 +32,11 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.step_words import doing
     from replace_etcd.models.steps import Fence, LeftInPlace, StepResult
     from replace_etcd.steps.step import options_of
+    from replace_etcd.temporal.search_attributes import PHASE
 
 
-Changed = Callable[[bool], None]
-"""Publishes the progress; the argument says whether to upsert the phase."""
+Changed = Callable[[], None]
+"""Updates the run's page."""
 Noted = Callable[[Step, Phase, StepResult | None], None]
 """Receives each step that has ended."""
 AnyCompensation = Callable[[Any], Awaitable[None]]
@@ -122,8 +125,8 @@ class StepRunner:
         self.phase = Phase.PREFLIGHT
         self.furthest = Phase.PREFLIGHT
         """The furthest phase reached. Unlike `phase`, it stays while the run waits for a person or rolls back."""
-        self.to_undo: set[str] = set()
-        """The names of the compensations that a rollback has to run."""
+        self.to_undo: dict[str, Sequence[str]] = {}
+        """The names of the compensations that a rollback has to run, each with the steps that it undoes."""
         self.covers_earlier_runs = False
         """Whether `to_undo` also covers the changes of earlier runs."""
         self.is_rollback_incomplete = False
@@ -134,7 +137,7 @@ class StepRunner:
         self._compensations_of = compensations_of
         self._changed = changed
         self._noted = noted
-        self._published_phase: Phase | None = None
+        self._published_phase = Phase.PREFLIGHT
         self._fences = _Fences()
         self._limits = Limits()
         self._previous_run_ids: list[str] = []
@@ -176,11 +179,12 @@ class StepRunner:
         """Begin a phase."""
         self.phase = phase
         self.furthest = further(self.furthest, self.phase)
-        self._publish(step_ended=False)
+        self._publish()
 
     def end(self) -> None:
         """Set the last phase. Unlike `enter`, this keeps how far the run has come."""
         self.phase = Phase.DONE
+        self._upsert_phase()
 
     def halt(self, why: str) -> None:
         """Run no further step, because the etcd is gone."""
@@ -189,7 +193,8 @@ class StepRunner:
 
     def make_due(self, *compensations: AnyCompensation) -> None:
         """Let a rollback run these compensations. A step does that by itself for the compensations that undo it."""
-        self.to_undo.update(compensation.__name__ for compensation in compensations)
+        for compensation in compensations:
+            self.to_undo.setdefault(compensation.__name__, getattr(compensation, "undoes", ()))
 
     def is_due(self, compensation: AnyCompensation) -> bool:
         """Whether a rollback has to run this compensation."""
@@ -218,7 +223,7 @@ class StepRunner:
         """
         fields.setdefault("target", self.target)  # as the caller has seen it, before any confirmation
         await self.planner.confirm_plan()
-        self.make_due(*self._compensations_of(activity))
+        self.to_undo |= {each.__name__: [activity.__name__] for each in self._compensations_of(activity)}
         result = await self._run_forward(activity, self._input(activity, fields), summary)
         await self.planner.confirm_plan()  # the point of no return may come next
         return result
@@ -236,6 +241,7 @@ class StepRunner:
         """Wait for a step that runs beside the others, and list it. A request to stop interrupts it at any point."""
         if self.stop_requested:
             started.cancel()
+        mark_task()
         return await self._run(activity, input, "", timeouts_of(activity), FINAL, started=started)
 
     async def run_compensation(
@@ -252,10 +258,15 @@ class StepRunner:
 
         No stop interrupts the step, and it is retried without limit unless `within` sets one. `phase` replaces the
         run's phase in the fence. A `summary` replaces both the declared summary and the step's text in the result.
+
+        A compensation has the name of its activity. If it is due, the step is marked with the steps that it undoes.
         """
         input = self._input(activity, fields, phase)
         timeouts = Timeouts(timeouts_of(activity).start_to_close, schedule_to_close=within)
-        result = await self._run(activity, input, summary, timeouts, ALWAYS_FINAL, words=summary)
+        undoes = self.to_undo.get(activity.__name__)
+        result = await self._run(
+            activity, input, summary, timeouts, ALWAYS_FINAL, words=summary, undoes=undoes
+        )
         self.is_rollback_incomplete |= isinstance(result, LeftInPlace) and result.is_incomplete
         return result
 
@@ -291,6 +302,7 @@ class StepRunner:
         final: Sequence[str],
         *,
         words: str = "",
+        undoes: Sequence[str] | None = None,
         started: workflow.ActivityHandle[ResultT] | None = None,
     ) -> ResultT:
         """Schedule the activity unless it is `started`, wait for it, and list it. `final` errors are not retried."""
@@ -302,8 +314,13 @@ class StepRunner:
         words = words or doing(name)
         options = options_of(activity)
         summary = summary or options.summary_of(input)
+        if undoes is not None:
+            summary = f"compensation{' of ' if undoes else ''}{', '.join(undoes)}: {summary}"
+        listed = partial(
+            Step, name=name, summary=summary, undoes=[*(undoes or ())], is_rollback=self._reverts_changes
+        )
         with self.journal.running(name):
-            self._publish(step_ended=False)
+            self._publish()
             running = started or self._start(
                 activity, input, summary, timeouts, final, is_urgent=not self.can_roll_back
             )
@@ -312,7 +329,7 @@ class StepRunner:
                     running, is_interruptible=options.interruptible, is_joined=started is not None
                 )
             except ActivityError as error:
-                failure = self._note_failure(name, summary, words, error)
+                failure = self._note_failure(listed, words, error)
                 interruptions.raise_if_reset()
                 raise interruptions.halted or failure from error
             except asyncio.CancelledError:  # the activity was cancelled before Temporal had scheduled it
@@ -322,7 +339,7 @@ class StepRunner:
                 raise
         if isinstance(input, FencedInput):
             self._fences.settle(input.fence)
-        self._note_success(name, summary, words, result, restores=options.restores)
+        self._note_success(listed, words, result, restores=options.restores)
         interruptions.raise_if_reset()
         return result
 
@@ -341,54 +358,46 @@ class StepRunner:
         return workflow.start_activity_method(activity, input, **config)
 
     def _note_success(
-        self, name: str, summary: str, words: str, result: StepResult, *, restores: bool
+        self, listed: Callable[..., Step], words: str, result: StepResult, *, restores: bool
     ) -> None:
-        step = Step(
-            name=name,
-            summary=summary,
+        step = listed(
             started_at=result.started_at,
             finished_at=result.finished_at,
             attempts=result.attempts,
             note=result.note,
             what_was_done=result.what_was_done or words,
             is_idle=result.is_idle,
-            is_rollback=self._reverts_changes,
         )
         self._note(step, result)
-        self.journal.note_findings(name, result, self.phase, restores=restores)
-        self._publish(step_ended=True)
+        self.journal.note_findings(step.name, result, self.phase, restores=restores)
+        self._publish()
 
-    def _note_failure(self, name: str, summary: str, words: str, error: ActivityError) -> Exception:
+    def _note_failure(self, listed: Callable[..., Step], words: str, error: ActivityError) -> Exception:
         cause = error.cause
         kind = (cause.type or "") if isinstance(cause, ApplicationError) else type(cause).__name__
         halted = self.interruptions.halted
         failure = Failure(cause=str(halted)) if halted else failure_of(error)
-        step = Step(
-            name=name,
-            summary=summary,
+        step = listed(
             started_at=self.journal.current_since or workflow.now(),
             finished_at=workflow.now(),
             attempts=0,
             failure=failure,
             what_was_done=words,
-            is_rollback=self._reverts_changes,
         )
         self._note(step, None)
-        self._publish(step_ended=True)
-        return Stopped() if isinstance(cause, CancelledError) else StepFailed(name, kind, failure)
+        self._publish()
+        return Stopped() if isinstance(cause, CancelledError) else StepFailed(step.name, kind, failure)
 
     def _note(self, step: Step, result: StepResult | None) -> None:
         self.journal.note_step(step)
         if self._noted:
             self._noted(step, self.phase, result)
 
-    def _publish(self, *, step_ended: bool) -> None:
-        """Publish the progress. The phase is upserted when it changes, and also whenever a step ends.
+    def _publish(self) -> None:
+        self._upsert_phase()
+        self._changed()
 
-        The second case makes every workflow task produce a command. During a replay, Temporal's SDK takes consecutive
-        tasks without commands for heartbeats and merges them, which can reorder an activity's result and an update
-        (temporalio/sdk-core, worker/workflow/history_update.rs).
-        """
-        upserts_phase = step_ended or self.phase is not self._published_phase
-        self._published_phase = self.phase
-        self._changed(upserts_phase)
+    def _upsert_phase(self) -> None:
+        if self.phase is not self._published_phase:
+            self._published_phase = self.phase
+            workflow.upsert_search_attributes([PHASE.value_set(self.phase.value)])

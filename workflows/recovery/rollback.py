@@ -149,7 +149,7 @@ def has_made_changes(run: Run) -> bool:
     """Whether the run has changed more than its own record and Pods."""
     # Deleting kept data does not change etcd, so its failure is "refused"; `_what_stays` says what may be gone.
     is_deletion = run.request.action is Action.DELETE_OLD_DATA
-    has_more_to_undo = run.steps.to_undo - {compensation.__name__ for compensation in OF_OWN_OBJECTS}
+    has_more_to_undo = run.steps.to_undo.keys() - {compensation.__name__ for compensation in OF_OWN_OBJECTS}
     return bool(has_more_to_undo or (_what_stays(run) and not is_deletion))
 
 

@@ -111,7 +111,7 @@ async def _leave_volume(run: Run) -> None:
 # fmt: on
 
 
-@saga.compensation(undoes=[Budget.back_up_pod_disruption_budget])
+@saga.compensation(undoes=[Budget.back_up_pod_disruption_budget, Budget.protect_survivors])
 async def restore_pod_disruption_budget(steps: Steps) -> None:
     """Restore the budget from its backup. No step changes the budget before the backup has succeeded."""
     if steps.backup is not None:

@@ -15,6 +15,7 @@ from temporalio.exceptions import ActivityError
 
 from workflows.engine.activities import Activity, InputT, ResultT, timeouts_of
 from workflows.engine.errors import StepFailed, Stopped
+from workflows.engine.format import mark_task
 from workflows.engine.saga import Saga
 from workflows.engine.steps import Changed, Noted, Planner, StepRunner
 from workflows.replacement.removal_state import MemberRemoval, Removal
@@ -129,12 +130,12 @@ class Steps(StepRunner):
         The edit sets `--initial-cluster-state=existing` and the update strategy `OnDelete`. A background activity
         repeats the edit, and is not listed among the steps.
         """
-        watchdog, publishing = self._start_watchdog(Hold.stand_guard)
+        watchdog, marking = self._start_watchdog(Hold.stand_guard)
         yield
         watchdog.cancel()
         with suppress(ActivityError):
             await watchdog
-        del publishing  # referenced until here, so that the task is not garbage-collected
+        del marking  # referenced until here, so that the task is not garbage-collected
 
     def _start_watchdog(
         self, activity: Activity[InputT, ResultT], summary: str = ""
@@ -143,9 +144,8 @@ class Steps(StepRunner):
         summary = summary or options_of(activity).summary_of(input)
         timeouts = timeouts_of(activity, self._limits)
         watchdog = self._start(activity, input, summary, timeouts, ALWAYS_FINAL, is_urgent=True)
-        return watchdog, asyncio.create_task(self._publish_end_of(watchdog))
+        return watchdog, asyncio.create_task(self._mark_end_of(watchdog))
 
-    async def _publish_end_of(self, watchdog: workflow.ActivityHandle[Any]) -> None:
-        """Follow the activity's end with a command, so that a replay does not merge its workflow task with the next."""
+    async def _mark_end_of(self, watchdog: workflow.ActivityHandle[Any]) -> None:
         await workflow.wait([watchdog])
-        self._publish(step_ended=True)
+        mark_task()

@@ -28,7 +28,7 @@ def pairs(history):
         if kind == "activity_task_scheduled":
             activities[event.event_id] = attributes.activity_type.name
         detail = activities.get(getattr(attributes, "scheduled_event_id", event.event_id), "")
-        if detail in IN_THE_BACKGROUND or kind.startswith("upsert_"):
+        if detail in IN_THE_BACKGROUND or kind.startswith(("upsert_", "workflow_properties_")):
             continue
         if kind == "workflow_execution_update_accepted":
             detail = attributes.accepted_request.input.name

@@ -1,6 +1,7 @@
 """Rollbacks: after a step has failed without a retry, and after somebody has stopped the replacement."""
 
 import asyncio
+import json
 
 import pytest
 from temporalio.client import WorkflowExecutionStatus, WorkflowFailureError
@@ -57,6 +58,48 @@ async def test_failure_before_the_removal_rolls_back_every_change(
     assert (error.type, result.outcome) == ("RolledBack", Outcome.ROLLED_BACK)
     assert f"{failing} went wrong" in error.message
     assert result.restored == undone_after(failing)
+
+
+async def summaries_of(handle):
+    events = (await handle.fetch_history()).events
+    scheduled = {e.activity_task_scheduled_event_attributes.activity_type.name: e for e in events}
+    return {name: json.loads(event.user_metadata.summary.data) for name, event in scheduled.items() if name}
+
+
+async def test_history_and_audit_name_the_step_that_a_compensation_undoes(scripted: ScriptedWorker) -> None:
+    scripted.script.fail("drain_node")
+    handle = await scripted.start()
+    _, result = await scripted.failure(handle)
+    undoes = {
+        BUDGET: ["protect_survivors"],
+        FLAG: ["join_existing_on_delete"],
+        POD: ["join_existing_on_delete"],
+        UTILITY: ["create_utility_pod"],
+        UNCORDON: ["cordon_node"],
+        RECORD: ["claim_replacement_record"],
+    }
+    assert {step.name: step.undoes for step in result.steps if step.undoes} == undoes
+    audited = [event.data for event in scripted.script.events if "undoes" in event.data]
+    assert {step["name"]: step["undoes"] for step in audited} == undoes
+    marked = {name: text for name, text in (await summaries_of(handle)).items() if "compensation" in text}
+    assert marked == {step["name"]: step["summary"] for step in audited}
+    assert marked[BUDGET] == f"compensation of protect_survivors: restore PodDisruptionBudget {TARGET.pdb}"
+
+
+async def test_no_step_of_a_success_is_marked_as_a_compensation(scripted: ScriptedWorker) -> None:
+    handle = await scripted.start()
+    assert not any(step.undoes for step in (await handle.result()).steps)
+    summaries = await summaries_of(handle)
+    assert BUDGET in summaries
+    assert not any("compensation" in text for text in summaries.values())
+
+
+@pytest.mark.parametrize("failing", ["preflight", "drain_node"])
+async def test_expected_outcome_has_no_stack_trace(scripted: ScriptedWorker, failing: str) -> None:
+    scripted.script.fail(failing)
+    handle = await scripted.start()
+    error, _ = await scripted.failure(handle)
+    assert (error.failure.stack_trace, error.cause) == ("", None)
 
 
 async def test_a_removal_that_certainly_never_started_is_rolled_back(scripted: ScriptedWorker) -> None:

@@ -4,7 +4,6 @@ from datetime import UTC, datetime, timedelta
 from itertools import pairwise
 
 import pytest
-from temporalio.api.enums.v1 import EventType
 
 from replace_etcd.models.result import Outcome
 from replace_etcd.models.steps import GENERATION, PreflightResult
@@ -32,9 +31,7 @@ async def test_the_steps_come_in_the_order_of_the_contract(scripted: ScriptedWor
     assert all(step.attempts == 1 and step.started_at and step.finished_at for step in result.steps)
 
 
-async def test_phase_is_upserted_only_when_it_changes_or_a_step_ends(
-    scripted: ScriptedWorker,
-) -> None:
+async def test_phase_is_upserted_only_when_it_changes(scripted: ScriptedWorker) -> None:
     """Each upsert is an event in the history, and a write to Temporal's visibility store."""
     handle = await scripted.start()
     await handle.result()
@@ -43,10 +40,9 @@ async def test_phase_is_upserted_only_when_it_changes_or_a_step_ends(
     told = [
         found.indexed_fields["EtcdPhase"].data for found in searched if "EtcdPhase" in found.indexed_fields
     ]
-    changes = sum(before != after for before, after in pairwise(told))
-    ends = sum(event.event_type == EventType.EVENT_TYPE_ACTIVITY_TASK_COMPLETED for event in events)
-    assert changes >= 10
-    assert len(told) <= changes + ends
+    assert (told[0], told[-1]) == (b'"preflight"', b'"done"')
+    assert len(told) >= 10
+    assert all(before != after for before, after in pairwise(told))
 
 
 async def test_with_keep_the_pod_is_evicted_under_the_original_budget(scripted: ScriptedWorker) -> None:

@@ -63,6 +63,7 @@ COMMANDS = (
     "marker_recorded_event_attributes",
     "timer_started_event_attributes",
     "upsert_workflow_search_attributes_event_attributes",
+    "workflow_properties_modified_event_attributes",
 )
 
 

@@ -100,6 +100,7 @@ class Run:
         ignored = (
             "register_random_seed_callback",
             "set_current_details",
+            "upsert_memo",
             "upsert_search_attributes",
         )
         return dict.fromkeys(ignored, lambda _: None) | {

@@ -26,7 +26,7 @@ class Engine(Planner):
 
     def __init__(self):
         self.point_of_no_return = SimpleNamespace(can_roll_back=True, may_be_applied=False)
-        self.steps = StepRunner(self.point_of_no_return, lambda _: [], lambda _: None, None, self)
+        self.steps = StepRunner(self.point_of_no_return, lambda _: [], lambda: None, None, self)
         self.steps.target = TARGET
         self.activity = Mock(return_value=StepResult())
         self._is_reset = False
@@ -71,6 +71,7 @@ def engine(monkeypatch):
     monkeypatch.setattr(workflow, "info", lambda: info)
     monkeypatch.setattr(workflow, "now", lambda: datetime(2026, 1, 1, tzinfo=UTC))
     monkeypatch.setattr(workflow, "start_activity_method", engine.start_activity)
+    monkeypatch.setattr(workflow, "upsert_search_attributes", Mock())
     return engine
 
 

@@ -108,7 +108,8 @@ def test_no_compensation_is_declared_after_the_rollbacks_were_checked():
         saga.compensation(undoes=[Node.cordon_node])(uncordon_node)
 
 
-async def test_rollback_runs_the_due_compensations_in_the_order_of_the_procedure():
+async def test_rollback_runs_the_due_compensations_in_the_order_of_the_procedure(monkeypatch):
+    monkeypatch.setattr("temporalio.workflow.upsert_search_attributes", Mock())
     ran = []
 
     def compensation(name):
@@ -123,7 +124,7 @@ async def test_rollback_runs_the_due_compensations_in_the_order_of_the_procedure
     steps.make_due(last, first)
     assert not steps.is_due(not_due)
     await roll_back(steps, order, also_due=[inherited])
-    assert (ran, steps.to_undo) == (["first", "inherited", "last"], set())
+    assert (ran, steps.to_undo) == (["first", "inherited", "last"], {})
 
 
 @pytest.mark.parametrize("saga", [saga_of_replacement, saga_of_recovery], ids=["replacement", "recovery"])
