@@ -6,7 +6,7 @@ import argparse
 import os
 import re
 
-from benchmarks import diagnose, drill, fleet, large_cluster, recovery, replacement, report
+from benchmarks import diagnose, drill, fleet, large_cluster, recovery, replacement, report, runbook
 
 
 def arguments() -> argparse.Namespace:
@@ -23,6 +23,11 @@ def arguments() -> argparse.Namespace:
         comparison.add_argument("--link", action="store_true", help="also through 20 Mbit/s and 50 ms")
     drilling = parts.add_parser("drill", help="a drill of one member, and its replacement")
     drilling.add_argument("--runs", type=int, default=3)
+    vendor = parts.add_parser(
+        "runbook", help="the runbook on a shared worker, its rollback, and the vendor's script"
+    )
+    vendor.add_argument("--runs", type=int, default=3)
+    vendor.add_argument("--ways", nargs="+", choices=runbook.WAYS, default=[*runbook.WAYS])
     parts.add_parser("crowd", help="the bytes and the memory of diagnose and start among thousands of nodes")
     errors = parts.add_parser("errors", help="a replacement while one request in ten fails")
     errors.add_argument("--runs", type=int, default=3)
@@ -64,6 +69,8 @@ def main() -> None:
             recovery.run(asked.runs, asked.database_size, with_link=asked.link)
         case "drill":
             drill.run(asked.runs)
+        case "runbook":
+            runbook.run(asked.ways, asked.runs)
         case "crowd":
             large_cluster.run_in_a_crowd()
         case "errors":

@@ -76,11 +76,12 @@ async def timed(
                     sys.exit(command.text)
                 await asyncio.sleep(POLL_SECONDS)
             reached = time.time()
+            say(f"the goal is reached after {reached - began:.1f} s; waiting for the end of the command")
             if link:
                 link.lift_limits()
             peak = await memory
         await command.ends(0)
-    run = Run(reached - began, {} if script else _steps_until(reached, command.out), peak)
+    run = Run(reached - began, {} if script else steps_until(reached, command.out), peak)
     way = script.name if script else "through the link" if is_far else "on loopback"
     steps = ", ".join(f"{name} {seconds:.1f}" for name, seconds in run.steps.items())
     say(f"{way}: {run.seconds:.1f} s, {peak:.0f} MiB; {steps}")
@@ -97,7 +98,7 @@ async def peak_of(command: Command, seconds: float = POLL_SECONDS) -> float:
     return peak
 
 
-def _steps_until(end: float, result: str) -> dict[str, float]:
+def steps_until(end: float, result: str) -> dict[str, float]:
     """Return the seconds of each step before the goal. The copy of the snapshot runs beside the other steps."""
     seconds = defaultdict[str, float](float)
     for step in json.loads(result)["steps"]:

@@ -144,6 +144,13 @@ class Comparison(Model):
     through_link: Timing | None
 
 
+class Way(Model):
+    """The runs of one way to carry out the runbook, or to roll it back."""
+
+    machine: Machine
+    timing: Timing
+
+
 class Cost(Model):
     """What one command has cost."""
 

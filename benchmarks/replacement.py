@@ -24,16 +24,21 @@ RESTARTS = 2
 SURVIVORS = [each for each in REPLICAS if each != FAILED]
 
 
+async def damaged(backend: RealNodesBackend) -> Any:
+    """Damage a member, and return its pod once that has been restarted."""
+    await backend.damage()
+    return await backend.until_pod(
+        lambda pod: pod["status"]["containerStatuses"][0]["restartCount"] >= RESTARTS
+    )
+
+
 async def replaced(backend: RealNodesBackend, size: str, *words: str, **how: Any) -> Run:
     """With data, the goal is the third voter; without, it is that voter in its own Ready pod."""
     await eventually(lambda: _are_healthy(backend), "three healthy members")
     old_member = await backend.member_id()
     for survivor in SURVIVORS:
         await backend.on_volume("rm -f saved.db", survivor)
-    await backend.damage()
-    failed = await backend.until_pod(
-        lambda pod: pod["status"]["containerStatuses"][0]["restartCount"] >= RESTARTS
-    )
+    failed = await damaged(backend)
 
     async def has_third_voter() -> bool:
         voters = [each.id for each in await backend.lab.members() if each.started and not each.learner]

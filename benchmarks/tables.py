@@ -8,12 +8,18 @@ from pathlib import Path
 
 from benchmarks.diagnose import Diagnoses
 from benchmarks.fleet import REAL, Fleets
-from benchmarks.models import RESULTS, Comparison, Crowded, Machine, Spread, Timing, WithErrors
+from benchmarks.models import RESULTS, Comparison, Crowded, Machine, Spread, Timing, Way, WithErrors
 from lab.options import parse_size
 
 DOCUMENT = Path(__file__).parent.parent / "docs" / "contributors" / "benchmarks.md"
 Row = Sequence[str]
 LARGEST_PARTS = 3
+REPLACEMENTS = {
+    "script": "the script",
+    "cli": "started by the `temporal` CLI",
+    "api": "started by the API",
+}
+ROLLBACKS = {"timeout": "the drain's timeout", "abort": "`abort`"}
 
 
 def table(head: Row, rows: Sequence[Row]) -> str:
@@ -91,6 +97,31 @@ def _client_cell(timing: Timing) -> str:
     return seconds if timing.lost_leases is None else f"{seconds}; leases lost: {timing.lost_leases}"
 
 
+def runbook(ways: Mapping[str, Way]) -> str:
+    """Return the times of the script and of the workflow, with the ratios, and then the times of the rollbacks."""
+    timings = {name: way.timing for name, way in ways.items()}
+    script = timings.get("script")
+    rows = [
+        [
+            words,
+            shown(timing.seconds),
+            f"**{timing.seconds.median / script.seconds.median:.2f}**" if script else "",
+            str(timing.seconds.runs),
+            _largest_parts(timing),
+        ]
+        for name, words in REPLACEMENTS.items()
+        if (timing := timings.get(name))
+    ]
+    rollbacks = [
+        [words, shown(timing.seconds), f"{timing.steps['whole_rollback']:g}", str(timing.seconds.runs)]
+        for name, words in ROLLBACKS.items()
+        if (timing := timings.get(name))
+    ]
+    head = ["", "s", "ratio", "runs", "largest steps, s"]
+    of_rollbacks = ["rollback after", "budget and flag restored, s", "end of the run, s", "runs"]
+    return f"{table(head, rows)}\n\n{table(of_rollbacks, rollbacks)}" if ways else "No result is stored."
+
+
 def crowd(result: Crowded) -> str:
     """Return the bytes and the memory of each command, in the small lab and in the crowd."""
     rows = []
@@ -136,14 +167,21 @@ def fleet(result: Fleets) -> str:
     return table(("etcd clusters", "outcomes", "total, s", "worker's peak, MiB", "requests for each"), rows)
 
 
-def summary(results: Sequence[Comparison]) -> str:
+def summary(results: Sequence[Comparison], ways: Mapping[str, Way]) -> str:
     """Return the README's table of the median times of a replacement."""
     rows = [
-        [_size_of(each), f"{each.command.seconds.median:.0f} s", f"{each.script.seconds.median:.0f} s"]
+        [
+            f"in place, {_size_of(each)}",
+            f"{each.command.seconds.median:.0f} s",
+            f"{each.script.seconds.median:.0f} s",
+        ]
         for each in results
         if each.command and each.script
     ]
-    return table(["database", "replace-etcd", "a script without checks or rollback"], rows)
+    if {"cli", "script"} <= ways.keys():
+        times = (f"{ways[name].timing.seconds.median:.0f} s" for name in ("cli", "script"))
+        rows.append(["the runbook, empty, until its end", *times])
+    return table(["procedure, database", "replace-etcd", "a script without checks or rollback"], rows)
 
 
 def conditions(machines: Mapping[str, Machine]) -> str:
@@ -171,8 +209,13 @@ def blocks(results: Path = RESULTS) -> dict[str, str]:
     fleets = Fleets.model_validate_json((results / "fleet.json").read_text())
     crowds = [Crowded.model_validate_json(file.read_text()) for file in results.glob("crowd.json")]
     with_errors = WithErrors.model_validate_json((results / "errors.json").read_text())
+    ways = {
+        file.stem.removeprefix("runbook-"): Way.model_validate_json(file.read_text())
+        for file in sorted(results.glob("runbook-*.json"))
+    }
     return {
-        "summary": summary(replacements),
+        "summary": summary(replacements, ways),
+        "runbook": runbook(ways),
         "replacement": comparisons(replacements),
         "writes": writes(replacements),
         "crowd": "".join(map(crowd, crowds)) or "No result is stored.",
@@ -183,6 +226,7 @@ def blocks(results: Path = RESULTS) -> dict[str, str]:
         "conditions": conditions(
             {
                 **{f"replacement, {_size_of(each)}": each.machine for each in replacements},
+                **{f"runbook, {name}": way.machine for name, way in ways.items()},
                 **{f"recovery, {_size_of(each)}": each.machine for each in recoveries},
                 **({"large cluster": crowds[0].machine} if crowds else {}),
                 "failing requests": with_errors.machine,

@@ -9,7 +9,7 @@ import pytest
 
 from benchmarks import report, tables
 from benchmarks.command import Run, timing_of
-from benchmarks.models import RESULTS, Comparison, Machine, current_commit, etcd_release
+from benchmarks.models import RESULTS, Comparison, Machine, Way, current_commit, etcd_release
 
 HERE = Machine(
     processor="one",
@@ -35,6 +35,19 @@ def test_a_comparison_shows_median_range_ratio_and_the_largest_steps() -> None:
         "| 1GB, through the link | loopback | 22.0 (20.0-60.0) | 33.0 | **1.50** | 1 | 100"
         " | `run_learner` 16.5, `preflight` 1 |",
     ]
+
+
+def test_the_runbook_is_compared_with_its_script_and_a_rollback_with_nothing() -> None:
+    runs = {
+        "script": Run(80, {}, 0),
+        "cli": Run(30, {"promote_member": 9}, 0),
+        "abort": Run(2, {"whole_rollback": 4}, 0),
+    }
+    ways = {name: Way(machine=HERE, timing=timing_of([run])) for name, run in runs.items()}
+    rows = tables.runbook(ways).splitlines()
+    assert "| started by the `temporal` CLI | 30.0 | **0.38** | 1 | `promote_member` 9 |" in rows
+    assert "| `abort` | 2.00 | 4 | 1 |" in rows
+    assert tables.summary([], ways).endswith("| the runbook, empty, until its end | 30 s | 80 s |")
 
 
 def test_writes_show_the_99th_percentile_and_the_slowest_write() -> None:
