@@ -8,7 +8,6 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from temporalio.converter import PayloadConverter
 from temporalio.testing import ActivityEnvironment
 
 from activities.dead_node import DeadNodeActivities
@@ -119,15 +118,13 @@ async def test_volume_leaves_a_dead_node_with_the_taint(
     await deleting
 
     environment, said = ActivityEnvironment(), asyncio.Queue[str]()
-    converter = PayloadConverter.default
-    environment.on_heartbeat = lambda detail: said.put_nowait(
-        converter.from_payload(converter.to_payload(detail))
-    )
+    environment.on_heartbeat = lambda text, *_: said.put_nowait(text)
     waiting = asyncio.ensure_future(environment.run(steps.wait_for_moved_pod, harness.input(StepInput)))
     if who_taints == "a person":
         assert "Multi-Attach" in (await scratch.until_event("FailedAttachVolume", target.replica))["message"]
         assert await attachments(harness.cluster, target.node)
-        await paste(command_lines(await said.get()), control_plane.kubeconfig, tmp_path)
+        advice = await asyncio.wait_for(said.get(), 60)
+        await paste(command_lines(advice), control_plane.kubeconfig, tmp_path)
     await attach(harness.cluster, kubectl, elsewhere)
     assert not await attachments(harness.cluster, target.node)
     await scratch.until_gone("pods", "terminating", uid_of(terminating))
