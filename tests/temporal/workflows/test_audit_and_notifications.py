@@ -4,18 +4,22 @@ import asyncio
 from typing import Any
 
 import pytest
-from temporalio.client import WorkflowHandle
+from temporalio.client import Client, WorkflowHandle
+from temporalio.contrib.pydantic import pydantic_data_converter
+from temporalio.worker import UnsandboxedWorkflowRunner
 
+from lab.temporal_server import running_temporal
 from replace_etcd.audit.views import details_of
 from replace_etcd.models.audit import EventKind
 from replace_etcd.models.etcd_diagnosis import Cure, EtcdDiagnosis
 from replace_etcd.models.notice import WaitReason
 from replace_etcd.models.result import Outcome
 from replace_etcd.models.steps import PreflightResult
+from replace_etcd.temporal.service import register_search_attributes
 from tests.support.scripted.holds import PEOPLE, STORE, held, kinds, waiting
 from tests.support.scripted.interrupted import found, records, restored
 from tests.support.scripted.script import PLAN, REFUSING
-from tests.support.scripted_worker import ScriptedWorker
+from tests.support.scripted_worker import ScriptedWorker, running_script
 
 
 async def ended(scripted: ScriptedWorker, **fields: Any) -> WorkflowHandle[Any, Any]:
@@ -106,18 +110,26 @@ async def test_cancellation_and_its_outcome_are_audited(scripted: ScriptedWorker
     assert scripted.script.events[-1].outcome is Outcome.CANCELLED
 
 
+@pytest.fixture
+async def client(tmp_path):
+    """A real server, because one that skips time retries a delivery without a pause, for all of its 30 days."""
+    async with running_temporal(tmp_path) as server:
+        connected = await Client.connect(server.address, data_converter=pydantic_data_converter)
+        await register_search_attributes(connected)
+        yield connected
+
+
 @pytest.mark.parametrize("fields", [{}, {"dry_run": True}])
-async def test_unreachable_audit_delays_nothing_and_gets_all_events_later(
-    scripted: ScriptedWorker, fields: dict[str, Any]
-) -> None:
-    scripted.script.out_of_reach = {STORE, PEOPLE}
-    result = await scripted.run(**fields)
-    assert result.outcome in (Outcome.REPLACED, Outcome.PLANNED)
-    assert scripted.script.events == []
-    scripted.script.out_of_reach = set()
-    await until(lambda: EventKind.FINISHED in [event.kind for event in scripted.script.events])
-    assert kinds(scripted.script) == ["started", "planned", "finished"]
-    await until(lambda: bool(scripted.script.notices) or bool(fields))
+async def test_unreachable_audit_delays_nothing_and_gets_all_events_later(client, script, fields) -> None:
+    script.out_of_reach = {STORE, PEOPLE}
+    async with running_script(client, script, workflow_runner=UnsandboxedWorkflowRunner()) as scripted:
+        result = await scripted.run(**fields)
+        assert result.outcome in (Outcome.REPLACED, Outcome.PLANNED)
+        assert script.events == []
+        script.out_of_reach = set()
+        await until(lambda: EventKind.FINISHED in [event.kind for event in script.events])
+        assert kinds(script) == ["started", "planned", "finished"]
+        await until(lambda: bool(script.notices) or bool(fields))
 
 
 async def test_janitor_completes_the_audit_of_an_interrupted_run(scripted: ScriptedWorker) -> None:
@@ -131,6 +143,6 @@ async def test_janitor_completes_the_audit_of_an_interrupted_run(scripted: Scrip
 
 
 async def until(holds: Any) -> None:
-    async with asyncio.timeout(30):
+    async with asyncio.timeout(60):
         while not holds():  # noqa: ASYNC110 - the activities of another thread of the story
             await asyncio.sleep(0.02)
