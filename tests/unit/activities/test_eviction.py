@@ -32,6 +32,9 @@ class FakeAttempt:
     async def check_before_change(self) -> None:
         return None
 
+    def settled(self) -> None:
+        return None
+
 
 class EvictionRunner:
     """Runs the eviction step against a scripted etcd, and records the evicted and the deleted pods."""
