@@ -87,8 +87,7 @@ class JanitorActivities(Activities):
         records += await self._of_recoveries._recoveries(search)
         admin_cluster = self._tools.settings.admin_cluster
         if search.user_cluster is None:
-            recorded = {run_id for record in records for run_id in (record.run_id, record.first_run_id)}
-            await complete_audit(self._tools.audit, self._tools.runs, recorded, admin_cluster)
+            await complete_audit(self._tools.audit, self._tools.runs, admin_cluster, is_urgent=bool(records))
             await self._release_nodes()
         return RecordsFound(
             records=records,

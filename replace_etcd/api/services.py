@@ -17,7 +17,7 @@ from replace_etcd.api.problems import Problem, unavailable
 from replace_etcd.api.settings import ApiSettings
 from replace_etcd.api.tokens import TokenFile
 from replace_etcd.audit.keeper import AuditKeeper
-from replace_etcd.audit.store import AuditStore, AuditUnavailable
+from replace_etcd.audit.store import AuditStore, AuditUnavailable, RunAltered
 from replace_etcd.temporal import requirements
 
 T = TypeVar("T")
@@ -58,6 +58,8 @@ class Services:
         """Call the audit store; 503 if the database does not answer."""
         try:
             return await self.audit.ask(question)
+        except RunAltered as error:
+            raise Problem(409, "altered-audit", str(error)) from error
         except AuditUnavailable as error:
             raise unavailable(str(error)) from error
 

@@ -8,15 +8,16 @@ reveals it.
 
 import hashlib
 import json
-from collections.abc import Iterable, Sequence
-from dataclasses import dataclass, fields
-from typing import Any
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from typing import Any, NamedTuple
+
+from pydantic_core import to_json
 
 BEGINNING = "0" * 64
 
 
-@dataclass(frozen=True)
-class Row:
+class Row(NamedTuple):
     """An event as it is stored; the hash covers all fields but `id` and `hash`."""
 
     id: int
@@ -35,8 +36,7 @@ class Row:
     hash: str
 
 
-@dataclass(frozen=True)
-class Head:
+class Head(NamedTuple):
     """The row that each append writes: the hash of the run's newest event, and the hash of the previous head."""
 
     id: int
@@ -46,8 +46,10 @@ class Head:
     previous: str
     hash: str
 
-
-HASHED_FIELDS = tuple(field.name for field in fields(Row) if field.name not in ("id", "hash"))
+    @property
+    def is_changed(self) -> bool:
+        """Whether the hash is not that of the other fields."""
+        return head_hash(self.id, self.run_id, self.number, self.event_hash, self.previous) != self.hash
 
 
 @dataclass(frozen=True)
@@ -67,7 +69,7 @@ def canonical(value: Any) -> str:
 
 def event_hash(values: dict[str, Any]) -> str:
     """The hash of an event; its fields include the hash of the event before it."""
-    return _sha256([values[name] for name in HASHED_FIELDS])
+    return _sha256([values[name] for name in Row._fields[1:-1]])
 
 
 def head_hash(position: int, run_id: str, number: int, newest: str, previous: str) -> str:
@@ -75,63 +77,36 @@ def head_hash(position: int, run_id: str, number: int, newest: str, previous: st
     return _sha256([position, run_id, number, newest, previous])
 
 
-def _sha256(value: list[Any]) -> str:
-    return hashlib.sha256(canonical(value).encode()).hexdigest()
+def _sha256(values: Sequence[str | int | None]) -> str:
+    """For texts and numbers, `to_json` writes the same bytes as `canonical`, in a fraction of the time."""
+    return hashlib.sha256(to_json(values)).hexdigest()
 
 
-def verify(rows: Iterable[Row], heads: Sequence[Head], *, noted_head: str | None = None) -> Verification:
-    """Recompute every hash; `rows` are sorted by run and number, `heads` by id."""
-    problems: list[str] = []
-    newest: dict[str, Row] = {}
-    hashes: dict[tuple[str, int], str] = {}
+def problems_of_rows(rows: Iterable[Row]) -> Iterator[str]:
+    """Recompute the hashes of events that are sorted by run and number."""
+    before = None
     for row in rows:
-        problems += _problems_of_row(row, newest.get(row.run_id))
-        newest[row.run_id] = row
-        hashes[row.run_id, row.number] = row.hash
-    problems += _problems_of_heads(heads, hashes, newest)
-    if noted_head is not None and noted_head not in {head.hash for head in heads}:
-        problems.append(
-            f"the noted head {noted_head} is missing: the newest events were deleted or rewritten"
+        number, previous = (
+            (before.number, before.hash) if before and before.run_id == row.run_id else (0, BEGINNING)
         )
-    head = heads[-1].hash if heads else BEGINNING
-    return Verification(len(newest), len(hashes), head, problems)
+        if row.number != number + 1:
+            yield f"run {row.run_id}: event {row.number} follows event {number}: an event is missing"
+        elif row.previous != previous:
+            yield f"{_where(row)} does not follow the event before it: an event was reordered or replaced"
+        if _sha256(row[1:-1]) != row.hash:
+            yield f"{_where(row)} was changed"
+        before = row
 
 
-def _problems_of_row(row: Row, before: Row | None) -> list[str]:
-    number, previous = (before.number, before.hash) if before else (0, BEGINNING)
-    where = f"run {row.run_id}, event {row.number} ({row.key})"
-    problems = []
-    if row.number != number + 1:
-        problems.append(f"run {row.run_id}: event {row.number} follows event {number}: an event is missing")
-    elif row.previous != previous:
-        problems.append(f"{where} does not follow the event before it: an event was reordered or replaced")
-    if event_hash({name: getattr(row, name) for name in HASHED_FIELDS}) != row.hash:
-        problems.append(f"{where} was changed")
-    return problems
+def _where(row: Row) -> str:
+    return f"run {row.run_id}, event {row.number} ({row.key})"
 
 
-def _problems_of_heads(
-    heads: Sequence[Head], hashes: dict[tuple[str, int], str], newest: dict[str, Row]
-) -> list[str]:
-    problems, previous, covered = [], BEGINNING, dict.fromkeys(newest, 0)
-    missing: set[str] = set()
-    for position, head in enumerate(heads, start=1):
-        if head.id != position or head.previous != previous:
-            problems.append(f"head {head.id} does not follow the head before it: a head is missing")
-        if head_hash(head.id, head.run_id, head.number, head.event_hash, head.previous) != head.hash:
-            problems.append(f"head {head.id} was changed")
-        previous = head.hash
-        if head.run_id not in newest:
-            missing.add(head.run_id)
-        elif hashes.get((head.run_id, head.number)) != head.event_hash:
-            problems.append(
-                f"run {head.run_id}: event {head.number} is missing, or is not the one that head {head.id} names"
-            )
-        covered[head.run_id] = head.number
-    problems += [
-        f"run {run_id} is missing: a head names it, but it has no event" for run_id in sorted(missing)
-    ]
-    for run_id, row in newest.items():
-        if covered[run_id] < row.number:
-            problems.append(f"run {run_id}: event {row.number} has no head: replace-etcd did not write it")
-    return problems
+def not_as_named(head: Head) -> str:
+    """The problem that a run lacks the event that a head names."""
+    return f"run {head.run_id}: event {head.number} is missing, or is not the one that head {head.id} names"
+
+
+def without_head(run_id: str, number: int) -> str:
+    """The problem that no head covers the newest event of a run."""
+    return f"run {run_id}: event {number} has no head: replace-etcd did not write it"

@@ -1,56 +1,91 @@
-"""Records the end of runs that could not record it themselves."""
+"""Stores the events that runs deliver, and completes the audit of runs that were ended from outside.
+
+Such a run has delivered neither its last steps nor its end, so they are read from its history. That happens when the
+janitor reports on the run, and otherwise in the janitor's sweep. Each event has one key, so both may do it.
+"""
 
 import asyncio
-from collections.abc import Collection
+import logging
+from collections.abc import Sequence
 from datetime import UTC, datetime, timedelta
 
-from temporalio import activity
-
-from replace_etcd.audit.log import AuditLog
+from replace_etcd.audit import undelivered
+from replace_etcd.audit.history_import import InvalidHistory
+from replace_etcd.audit.log import OF_THE_JANITOR, AuditLog
+from replace_etcd.audit.receipts import ONLY_OF_THE_API, with_provenance
 from replace_etcd.audit.views import ReplacementView
+from replace_etcd.models import changed
 from replace_etcd.models.audit import AuditEvent, EventKind
 from replace_etcd.models.result import Outcome
-from replace_etcd.temporal.admin_clusters import belongs_to_another_admin_cluster, prefix_of
+from replace_etcd.temporal.admin_clusters import belongs_to_another_admin_cluster
+from replace_etcd.temporal.encryption import CannotDecrypt
 from replace_etcd.temporal.runs import ReplacementRuns, UnrecordedEnd
+from replace_etcd.temporal.upgrades import why_interrupted
 
-# A run records its end within seconds, and so does the janitor when it restores an interrupted run's changes.
 SILENT_FOR = timedelta(seconds=60)
-TIMEOUT_SECONDS = 5.0
+"""A run records its end within seconds, and so does the janitor when it restores an interrupted run's changes."""
+SECONDS, SECONDS_IF_URGENT = 30.0, 5.0
+logger = logging.getLogger(__name__)
+
+
+async def store_events(audit: AuditLog, runs: ReplacementRuns, events: Sequence[AuditEvent]) -> int:
+    """Append the events that a workflow delivers, with what their histories add; return how many were new."""
+    completed = []
+    for workflow_id, run_id in {
+        (event.workflow_id, event.run_id) for event in events if event.key.startswith(OF_THE_JANITOR)
+    }:
+        completed += await _of_interrupted(runs, workflow_id, run_id)
+    for event in events:
+        if run_ids := event.data.get("evidence", {}).get("upgraded_from"):
+            completed += undelivered.before_upgrades(await runs.histories_of(event.workflow_id, run_ids))
+        completed.append(event)
+    proved = [
+        await with_provenance(await _with_starter(runs, event), audit, runs)
+        for event in completed
+        # The API writes these kinds into the database itself, so such an event from a workflow is forged.
+        if event.kind not in ONLY_OF_THE_API
+    ]
+    return await audit.append(await _under_original_ids(runs, proved))
 
 
 async def complete_audit(
-    audit: AuditLog | None, runs: ReplacementRuns, recorded: Collection[str] = (), admin_cluster: str = ""
+    audit: AuditLog | None, runs: ReplacementRuns, admin_cluster: str = "", *, is_urgent: bool = False
 ) -> None:
-    """Record in the audit the end of runs for which nothing else will record it.
+    """Record the last steps and the end of runs that were ended from outside, or had an invalid input.
 
-    These are runs that were terminated or timed out before they wrote a record, and runs with invalid input that the
-    API has started. Runs in `recorded` have a record now, so the janitor records their end. Runs of another admin
-    cluster are left to its own workers, which can read its records.
-
+    Runs of another admin cluster are left to its own workers. If a rollback waits for this call, it `is_urgent`.
     An error is only logged, because the janitor's next sweep tries again.
     """
     if audit is None:
         return
+    seconds = SECONDS_IF_URGENT if is_urgent else SECONDS
     try:
-        async with asyncio.timeout(TIMEOUT_SECONDS):
-            await _complete(audit, runs, recorded, admin_cluster)
+        async with asyncio.timeout(seconds):
+            for view in await audit.unfinished(datetime.now(UTC) - SILENT_FOR):
+                if not belongs_to_another_admin_cluster(admin_cluster, view.workflow_id, view.user_cluster):
+                    await _complete(audit, runs, view)
     except Exception as error:
-        activity.logger.warning(f"the audit could not be completed: {error}")
+        why = str(error) or f"no answer within {seconds:.0f} s"
+        logger.warning(f"the audit could not be completed: {why}; the next sweep tries again")
 
 
-async def _complete(
-    audit: AuditLog, runs: ReplacementRuns, recorded: Collection[str], admin_cluster: str
-) -> None:
-    for view in await audit.unfinished(datetime.now(UTC) - SILENT_FOR):
-        if view.run_id in recorded or belongs_to_another_admin_cluster(
-            admin_cluster, view.workflow_id, view.user_cluster
-        ):
-            continue
-        end = await runs.unrecorded_end(view.workflow_id, view.run_id)
-        # The janitor deletes the record before it writes to the audit, so it may still be about to record the end.
-        name = f"{prefix_of('', admin_cluster)}{view.user_cluster}"
-        if end is not None and not await runs.is_restored(name, view.run_id):
+async def _complete(audit: AuditLog, runs: ReplacementRuns, view: ReplacementView) -> None:
+    if end := await runs.unrecorded_end(view.workflow_id, view.run_id):
+        events = await _of_interrupted(runs, view.workflow_id, end.run_id or view.run_id)
+        await store_events(audit, runs, events)
+        if not any(event.outcome for event in events):
             await audit.append([_end(view, end)])
+
+
+async def _of_interrupted(runs: ReplacementRuns, workflow_id: str, run_id: str) -> list[AuditEvent]:
+    """Return all events of a run that was ended from outside; none if Temporal has no such history."""
+    try:
+        for history in await runs.histories_of(workflow_id, [run_id]):
+            if why_interrupted(history.events[-1]):
+                return await asyncio.to_thread(undelivered.all_events, history)
+    except (InvalidHistory, CannotDecrypt) as error:  # no retry helps, and the audit says that it lacks steps
+        logger.warning(f"the last steps of run {run_id} cannot be read from its history: {error}")
+    return []
 
 
 def _end(view: ReplacementView, end: UnrecordedEnd) -> AuditEvent:
@@ -67,3 +102,23 @@ def _end(view: ReplacementView, end: UnrecordedEnd) -> AuditEvent:
         outcome=end.outcome,
         data={"reason": end.reason, "by": "the worker"},
     )
+
+
+async def _under_original_ids(runs: ReplacementRuns, events: Sequence[AuditEvent]) -> list[AuditEvent]:
+    """File the events of an upgraded run under its original ID. Its start keeps its key, and so is stored once."""
+    named = {(event.workflow_id, event.run_id) for event in events}
+    originals = {run_id: await runs.original_run_id(name, run_id) for name, run_id in named}
+
+    def filed(event: AuditEvent) -> AuditEvent:
+        original = originals[event.run_id]
+        keeps_key = original == event.run_id or event.kind is EventKind.STARTED
+        return changed(event, run_id=original, key=event.key if keeps_key else f"{event.run_id}:{event.key}")
+
+    return [*map(filed, events)]
+
+
+async def _with_starter(runs: ReplacementRuns, event: AuditEvent) -> AuditEvent:
+    if event.kind is not EventKind.STARTED or event.data.get("request", {}).get("requested_by"):
+        return event
+    by = await runs.requested_by(event.workflow_id, event.run_id)
+    return changed(event, data=event.data | {"started_by": by}) if by else event

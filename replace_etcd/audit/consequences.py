@@ -1,11 +1,13 @@
 """Says from a run's events what the run has changed, what was lost, and what is left. No I/O."""
 
+from collections.abc import Sequence
+
 from replace_etcd.audit.effects.changes import changes_in
 from replace_etcd.audit.views import NOT_RECORDED, ReplacementDetails, StepView
 from replace_etcd.models.account import account_of
-from replace_etcd.models.audit import EventKind
+from replace_etcd.models.audit import AuditEvent, EventKind
 from replace_etcd.models.kept_data import kept_line
-from replace_etcd.models.result import Outcome
+from replace_etcd.models.result import Outcome, ReplacementResult
 
 NOTHING = "nothing"
 MAY_LACK_STEPS = "the run has not recorded its own end, so the audit may lack its last steps"
@@ -45,7 +47,7 @@ def leftovers_of(details: ReplacementDetails) -> list[str]:
         found = next((each.data.get("found") for each in ends), None)
         return [*(found.get("left", []) if found else [NOT_RECORDED]), *copy] or [NOTHING]
     left = [each.description for each in result.leftovers]
-    at_end = [f"etcd at the end: {result.etcd}"] if result.etcd else []
+    at_end = [_etcd_at_the_end(result, details.events)] if result.etcd else []
     if result.outcome is Outcome.LEFT_INCOMPLETE:
         left.insert(0, "the repair is not finished")
     if remedy := result.situation and account_of(result.situation).remedy:
@@ -54,10 +56,19 @@ def leftovers_of(details: ReplacementDetails) -> list[str]:
     return [*at_end, *(left or ["nothing stays behind in the cluster"]), *copy]
 
 
+def _etcd_at_the_end(result: ReplacementResult, events: Sequence[AuditEvent]) -> str:
+    told = result.situation
+    if told and (seen_at := told.seen_at):
+        has_waited = any(event.kind is EventKind.ASKED and event.at >= seen_at for event in events)
+        if has_waited or told.is_old(events[-1].at):
+            return f"etcd when it was last asked: {told.dated_state}"
+    return f"etcd at the end: {result.etcd}"
+
+
 def _may_lack_steps(details: ReplacementDetails) -> bool:
-    """Whether steps may be undelivered. A run delivers all its events when it asks a question, and when it ends."""
+    """Whether steps may be undelivered. A question and an end deliver all events, and a history has them all."""
     has_ended = any(event.kind is EventKind.FINISHED for event in details.events)
-    return not (has_ended or details.replacement.waiting_for)
+    return not (has_ended or details.end_in_temporal or details.replacement.waiting_for)
 
 
 def _in_words(step: StepView) -> str:

@@ -1,12 +1,15 @@
 """Appends audit events to the database with their hashes, and reads them back."""
 
 import json
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from datetime import UTC, datetime
+from itertools import groupby
+from operator import attrgetter
 
-from sqlalchemy import ColumnElement, Connection, RowMapping, func, insert, select
+from sqlalchemy import ColumnElement, Connection, func, insert, select
 
 from replace_etcd.audit import chain
+from replace_etcd.audit.log import OF_THE_JANITOR
 from replace_etcd.audit.schema import events, heads, lock_appends
 from replace_etcd.models.audit import AuditEvent, EventKind
 from replace_etcd.stored import upgraded_event
@@ -59,45 +62,33 @@ def _columns(event: AuditEvent) -> dict[str, object]:
     return fields | {"at": text_of(event.at), "body": chain.canonical(data)}
 
 
-def events_of(connection: Connection, run_id: str) -> list[AuditEvent]:
-    """The events of one run in their order."""
-    query = select(events).where(events.c.run_id == run_id).order_by(events.c.number)
-    return _in_order([_event(row._mapping) for row in connection.execute(query)])
+def rows_of_runs(
+    connection: Connection, run_ids: Sequence[str], *conditions: ColumnElement[bool]
+) -> dict[str, list[chain.Row]]:
+    """The stored events of those of these runs that have any, in the order of their chains."""
+    query = select(events).where(events.c.run_id.in_(run_ids), *conditions)
+    rows = map(chain.Row._make, connection.execute(query.order_by(events.c.run_id, events.c.number)).all())
+    return {run_id: [*of_run] for run_id, of_run in groupby(rows, attrgetter("run_id"))}
 
 
-def events_of_runs(connection: Connection, run_ids: Sequence[str]) -> dict[str, list[AuditEvent]]:
-    """The events of several runs, without the large events of plans and steps."""
-    return _by_run(connection, run_ids, events.c.kind.not_in([EventKind.STEP, EventKind.PLANNED]))
+def events_in(rows: Iterable[chain.Row]) -> list[AuditEvent]:
+    """Read the events of one run, in the order in which they have happened.
 
-
-def plans_of_runs(connection: Connection, run_ids: Sequence[str]) -> dict[str, list[AuditEvent]]:
-    """The events with the plans of several runs."""
-    return _by_run(connection, run_ids, events.c.kind == EventKind.PLANNED) if run_ids else {}
-
-
-def _by_run(
-    connection: Connection, run_ids: Sequence[str], condition: ColumnElement[bool]
-) -> dict[str, list[AuditEvent]]:
-    query = (
-        select(events)
-        .where(events.c.run_id.in_(run_ids), condition)
-        .order_by(events.c.run_id, events.c.number)
-    )
-    found: dict[str, list[AuditEvent]] = {}
-    for row in connection.execute(query):
-        found.setdefault(row.run_id, []).append(_event(row._mapping))
-    return {run_id: _in_order(stored) for run_id, stored in found.items()}
-
-
-def _in_order(stored: list[AuditEvent]) -> list[AuditEvent]:
-    """Sort the events that the run has numbered itself, and leave the others in place. A reset delivers some late."""
+    A reset delivers some of the events that the run has numbered late, and an import adds a run's last steps after the
+    janitor's events.
+    """
+    stored = sorted(map(_event, rows), key=_is_written_afterwards)
     own = iter(sorted((event for event in stored if event.key.isdecimal()), key=lambda event: int(event.key)))
     return [next(own) if event.key.isdecimal() else event for event in stored]
 
 
-def _event(row: RowMapping) -> AuditEvent:
-    data = json.loads(row["body"])
-    fields = {**row, ADMIN_CLUSTER: data.pop(ADMIN_CLUSTER, ""), "data": data}
+def _is_written_afterwards(event: AuditEvent) -> bool:
+    return OF_THE_JANITOR in event.key or event.key == EventKind.INTERRUPTED
+
+
+def _event(row: chain.Row) -> AuditEvent:
+    data = json.loads(row.body)
+    fields = row._asdict() | {ADMIN_CLUSTER: data.pop(ADMIN_CLUSTER, ""), "data": data}
     return upgraded_event(AuditEvent.model_validate(fields))
 
 

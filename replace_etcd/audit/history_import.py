@@ -1,4 +1,4 @@
-"""Creates audit events from an exported Temporal history, for runs that are older than the audit.
+"""Creates audit events from an exported Temporal history, for runs that the audit lacks in whole or in part.
 
 It reads the output of `temporal workflow show -o json`. The history has the input, each activity with its times and its
 result, the accepted answers, and the end.
@@ -20,20 +20,23 @@ from replace_etcd import stored
 from replace_etcd.audit.examined_plan import with_examined_plan
 from replace_etcd.models import kinds
 from replace_etcd.models.audit import KIND_OF_UPDATE, AuditEvent, EventKind
+from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Plan
 from replace_etcd.models.reason import REASONS
 from replace_etcd.models.result import Outcome
+from replace_etcd.models.step_words import STEP_WORDS
 from replace_etcd.models.steps import StepResult
 from replace_etcd.stored.twins import without_twins
 from replace_etcd.temporal.encryption import CannotDecrypt, Encryption, decrypt
+from replace_etcd.temporal.upgrades import is_upgrade, why_interrupted
 
+DELIVERY = "append_audit_events"
+OWN_CANCELLATION = "request_cancellation"
 NOT_STEPS = (
-    "append_audit_events",
-    "send_notification",
-    "request_cancellation",
-    "stand_guard",
-    "check_approval",
+    *(DELIVERY, OWN_CANCELLATION, "send_notification", "check_approval"),
+    *("stand_guard", "let_survivors_start", "look_after_etcd"),
 )
+UNFINISHED = "the run was ended during this step"
 NO_EVIDENCE = {*(field.alias or name for name, field in StepResult.model_fields.items()), REASONS, "plan"}
 
 
@@ -43,6 +46,11 @@ class InvalidHistory(Exception):
 
 def events_of(text: str, encryption: Encryption | None = None) -> list[AuditEvent]:
     """Convert one exported history, which may be encrypted, to audit events; raises `InvalidHistory`."""
+    return events_in(history_from(text, encryption))
+
+
+def history_from(text: str, encryption: Encryption | None = None) -> WorkflowHistory:
+    """Parse and decrypt the exported history of a run for one etcd; raises `InvalidHistory`."""
     try:
         history = WorkflowHistory.from_json("", text)
     except (ParseError, ValueError, KeyError, TypeError) as error:
@@ -62,9 +70,16 @@ def events_of(text: str, encryption: Encryption | None = None) -> list[AuditEven
     accepted = [kind.workflow_type for kind in kinds.OF_ONE_ETCD]
     if name not in accepted:
         raise InvalidHistory(f"is the history of a {name}, not of a {' or a '.join(accepted)}")
+    return history
+
+
+def events_in(history: WorkflowHistory) -> list[AuditEvent]:
+    """Convert the decrypted history of a run for one etcd to audit events; raises `InvalidHistory`."""
+    events = list(history.events)
+    kind = kinds.of_type(events[0].workflow_execution_started_event_attributes.workflow_type.name)
     try:
-        read = [*map(stored.upgraded_event, _HistoryReader(events, kinds.of_type(name)).read())]
-        if kinds.of_type(name).replaces_members:
+        read = [*map(stored.upgraded_event, _HistoryReader(events, kind, history.workflow_id).read())]
+        if kind.replaces_members:
             return read
         final = _result_in(events[-1]).get("plan")
         return with_examined_plan(read, stored.read(Plan, final) if final else None)
@@ -76,7 +91,7 @@ def events_of(text: str, encryption: Encryption | None = None) -> list[AuditEven
 
 
 class _HistoryReader:
-    def __init__(self, events: list[HistoryEvent], kind: kinds.RunKind) -> None:
+    def __init__(self, events: list[HistoryEvent], kind: kinds.RunKind, workflow_id: str) -> None:
         self._events = events
         self._kind = kind
         started = events[0].workflow_execution_started_event_attributes
@@ -85,9 +100,12 @@ class _HistoryReader:
         if kind.default_action:  # the audit knows a recovery by its action; the input may be invalid
             self._request["action"] = str(self._request.get("action") or kind.default_action)
         self._run_id = _run_id(events)
-        self._workflow_id = started.workflow_id or f"{kind.id_prefix}{self._request.get('user_cluster', '')}"
+        usual_id = f"{kind.id_prefix}{self._request.get('user_cluster', '')}"
+        self._workflow_id = started.workflow_id or workflow_id or usual_id
         self._replica = self._request.get("failed_replica")
         self._scheduled: dict[int, HistoryEvent] = {}
+        """The activities that have not ended."""
+        self._has_cancelled_itself = False
         self._started: dict[int, HistoryEvent] = {}
 
     def read(self) -> Iterator[AuditEvent]:
@@ -108,8 +126,14 @@ class _HistoryReader:
                 yield from self._of_update(event, said.accepted_request)
             case "signaled" if event == _approving_signal(self._events):
                 yield self._event(event, EventKind.APPROVED, by=_answer_in(said.input.payloads)["by"])
-            case "cancel_requested":
+            case "cancel_requested" if not self._has_cancelled_itself:
                 yield self._event(event, EventKind.STOP_REQUESTED, by="a cancel of the workflow")
+            case _ if why := why_interrupted(event):
+                yield from self._unfinished_steps(event)
+                by = {"by": said.identity} if kind == "terminated" and said.identity else {}
+                yield self._event(
+                    event, EventKind.INTERRUPTED, Outcome.INTERRUPTED, reason=why, source="history", **by
+                )
             case "completed":
                 yield self._finished(event, _result_in(event))
             case "failed":
@@ -117,11 +141,12 @@ class _HistoryReader:
             case "canceled":
                 reason = "cancelled before the member was removed" if self._kind.replaces_members else ""
                 yield self._event(event, EventKind.FINISHED, Outcome.CANCELLED, reason=reason)
-            case "terminated" | "timed_out":
-                timed_out = "the execution timeout of the workflow has passed"
-                why = said.reason if kind == "terminated" else timed_out
-                reason = f"ended from outside: {why or 'no reason given'}"
-                yield self._event(event, EventKind.INTERRUPTED, Outcome.INTERRUPTED, reason=reason)
+
+    def _unfinished_steps(self, end: HistoryEvent) -> Iterator[AuditEvent]:
+        """Yield the steps that were running at the end, and so may have acted. After an upgrade, the run continues."""
+        for number, event in [] if is_upgrade(end) else [*self._scheduled.items()]:
+            if event.activity_task_scheduled_event_attributes.activity_type.name in STEP_WORDS:
+                yield from self._step(end, number, {}, UNFINISHED)
 
     def _of_update(self, event: HistoryEvent, request: Any) -> Iterator[AuditEvent]:
         """Yield an answer, or its rejection: a run may reject an unverified sender of an accepted update."""
@@ -138,6 +163,7 @@ class _HistoryReader:
         match kind:
             case "scheduled":
                 self._scheduled[event.event_id] = event
+                self._has_cancelled_itself |= said.activity_type.name == OWN_CANCELLATION
             case "started":
                 self._started[said.scheduled_event_id] = event
             case "completed":
@@ -159,13 +185,16 @@ class _HistoryReader:
         return self._event(event, EventKind.FINISHED, outcome, **data)
 
     def _step(self, event: HistoryEvent, scheduled_id: int, result: Any, error: str) -> Iterator[AuditEvent]:
-        scheduled = self._scheduled[scheduled_id]
-        name = scheduled.activity_task_scheduled_event_attributes.activity_type.name
+        scheduled = self._scheduled.pop(scheduled_id)
+        call = scheduled.activity_task_scheduled_event_attributes
+        name = call.activity_type.name
         if name in NOT_STEPS or not isinstance(result, dict):
             return
         started = self._started.get(scheduled_id)
         attempts = started.activity_task_started_event_attributes.attempt if started else 0
         summary = scheduled.user_metadata.summary
+        input = _decoded(call.input.payloads)
+        phase = input.get("fence", {}).get("phase", "") if isinstance(input, dict) else ""
         yield self._event(
             event,
             EventKind.STEP,
@@ -177,6 +206,8 @@ class _HistoryReader:
             attempts=attempts,
             note=result.get("note", ""),
             error=error,
+            phase=phase,
+            is_rollback=phase == Phase.ROLLING_BACK,
             **{name: result[name] for name in (REASONS, "acted_as") if name in result},
             evidence={key: value for key, value in result.items() if key not in NO_EVIDENCE},
         )

@@ -9,6 +9,9 @@ from replace_etcd.audit.views import ReplacementView
 from replace_etcd.models.audit import AuditEvent
 from replace_etcd.models.notice import Notice
 
+OF_THE_JANITOR = "restored:"
+"""The beginning of the keys of the events that the janitor delivers for another run."""
+
 
 @dataclass(frozen=True)
 class DeliveryResult:

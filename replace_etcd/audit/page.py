@@ -64,7 +64,7 @@ def contents_of(details: ReplacementDetails) -> dict[str, Any]:
         "procedure": procedure_of(details.plans),
         "timeline": timeline_of(details, now),
         "members": member_rows(details.members_before, details.members_after),
-        "questions": [event for event in details.events if event.kind in QUESTIONS_AND_ANSWERS],
+        "questions": [event for event in details.sent_events if event.kind in QUESTIONS_AND_ANSWERS],
         "took": lasted((end - view.started_at).total_seconds()),
     }
 

@@ -3,6 +3,8 @@
 import base64
 import json
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
 from datetime import datetime
 
 from sqlalchemy import (
@@ -18,14 +20,29 @@ from sqlalchemy import (
     tuple_,
 )
 
-from replace_etcd.audit.events import ADMIN_CLUSTER, events_of, events_of_runs, plans_of_runs, text_of
+from replace_etcd.audit.chain import Row
+from replace_etcd.audit.events import ADMIN_CLUSTER, events_in, rows_of_runs, text_of
 from replace_etcd.audit.schema import FIRST, OF_PEOPLE, AuditDatabase, events
-from replace_etcd.audit.views import Filters, Page, ReplacementView, procedure_of_recovery, view_of
+from replace_etcd.audit.verification import problems_of_runs
+from replace_etcd.audit.views import (
+    Filters,
+    Page,
+    ReplacementDetails,
+    ReplacementView,
+    details_of,
+    procedure_of_recovery,
+    view_of,
+)
+from replace_etcd.models import changed
 from replace_etcd.models.audit import EventKind
 from replace_etcd.models.result import Outcome
+from replace_etcd.models.steps import LONG_AGO
 
 LARGEST_PAGE = 500
 MOST_MATCHES = 10
+AT_ONCE = 100
+"""How many runs an export reads in one transaction."""
+LARGE = (EventKind.STEP, EventKind.PLANNED)
 first = events.alias("first")
 """The first event of each run."""
 
@@ -34,29 +51,76 @@ class BadCursor(ValueError):
     """The cursor is not one that a page of the list has returned."""
 
 
+@dataclass(frozen=True)
+class StoredRun:
+    """The rows of one run. If their hashes show a `problem`, nothing is read from their bodies."""
+
+    rows: Sequence[Row]
+    problem: str
+
+    @property
+    def view(self) -> ReplacementView:
+        """The run's line of the list."""
+        if self.problem:
+            return self._altered()
+        view = view_of(events_in([row for row in self.rows if row.kind not in LARGE] or self.rows))
+        plans = events_in(row for row in self.rows if row.kind == EventKind.PLANNED and view.action)
+        steps = sum(row.kind == EventKind.STEP for row in self.rows)
+        return changed(view, steps=steps, procedure=procedure_of_recovery(plans))
+
+    @property
+    def details(self) -> ReplacementDetails:
+        """All about the run."""
+        return ReplacementDetails(replacement=self.view) if self.problem else details_of(events_in(self.rows))
+
+    def _altered(self) -> ReplacementView:
+        row, began = self.rows[0], LONG_AGO
+        with suppress(ValueError):
+            began = datetime.fromisoformat(row.at)
+        return ReplacementView(
+            run_id=row.run_id,
+            workflow_id=row.workflow_id,
+            user_cluster=row.user_cluster or "",
+            replica=row.replica,
+            started_at=began,
+            altered=self.problem,
+        )
+
+
+def stored_runs(connection: Connection, run_ids: Sequence[str]) -> Sequence[StoredRun]:
+    """Read those of these runs that the audit has, and check their hashes."""
+    rows = rows_of_runs(connection, run_ids)
+    problems = problems_of_runs(connection, rows)
+    return [StoredRun(rows[run_id], problems.get(run_id, "")) for run_id in run_ids if run_id in rows]
+
+
 class Queries(AuditDatabase):
     """The searches for runs."""
 
     def list(self, filters: Filters | None = None, *, limit: int = 50, cursor: str | None = None) -> Page:
         """A page of replacements, the newest first; raises `BadCursor`."""
-        query, limit = _newest_first(*_conditions(filters or Filters())), max(1, min(limit, LARGEST_PAGE))
         with self._read() as connection:
-            if cursor is not None:
-                position = _position(connection, cursor)
-                query = query.where(tuple_(first.c.at, first.c.run_id) < tuple_(*position))
-            found = connection.execute(query.limit(limit + 1)).all()
-            items = _views(connection, [row.run_id for row in found[:limit]])
-        last = found[limit - 1] if len(found) > limit else None
-        return Page(items=items, next_cursor=_cursor(last.at, last.run_id) if last else None)
+            run_ids, cursor = _page(
+                connection, filters or Filters(), max(1, min(limit, LARGEST_PAGE)), cursor
+            )
+            runs = stored_runs(connection, run_ids)
+        return Page(items=[run.view for run in runs], next_cursor=cursor)
 
     def each(self, filters: Filters) -> Iterator[ReplacementView]:
         """Every replacement that matches, the newest first."""
-        cursor = None
+        return (run.view for run in self.each_stored(filters))
+
+    def each_stored(self, filters: Filters) -> Iterator[StoredRun]:
+        """The rows of every replacement that matches, the newest first. Most callers want only the first few."""
+        cursor, limit = None, MOST_MATCHES
         while True:
-            page = self.list(filters, limit=LARGEST_PAGE, cursor=cursor)
-            yield from page.items
-            if (cursor := page.next_cursor) is None:
+            with self._read() as connection:
+                run_ids, cursor = _page(connection, filters, limit, cursor)
+                runs = stored_runs(connection, run_ids)
+            yield from runs
+            if cursor is None:
                 return
+            limit = AT_ONCE
 
     def find(self, *names: str) -> str | None:
         """The id of the newest run of one of these workflow ids, or of the only run whose id starts with `names[0]`.
@@ -76,12 +140,14 @@ class Queries(AuditDatabase):
         return self._newest_ids(MOST_MATCHES, has_prefix, *conditions) if prefix else []
 
     def unfinished(self, before: datetime) -> Sequence[ReplacementView]:
-        """The runs without a recorded end whose last event is older than `before`."""
+        """The runs without a recorded end whose last event is older than `before`, the newest first."""
         without_end = select(first.c.run_id).where(first.c.number == FIRST, _last_outcome().is_(None))
         by_run = select(events.c.run_id).where(events.c.run_id.in_(without_end)).group_by(events.c.run_id)
-        query = by_run.having(func.max(events.c.at) < text_of(before))
+        latest = func.max(events.c.at)
+        query = by_run.having(latest < text_of(before)).order_by(latest.desc()).limit(LARGEST_PAGE)
         with self._read() as connection:
-            return _views(connection, connection.execute(query).scalars().all())
+            runs = stored_runs(connection, connection.execute(query).scalars().all())
+        return [run.view for run in runs if not run.problem]
 
     def _newest_with_id(self, workflow_id: str) -> str | None:
         return next(iter(self._newest_ids(1, first.c.workflow_id == workflow_id)), None)
@@ -91,22 +157,16 @@ class Queries(AuditDatabase):
             return [row.run_id for row in connection.execute(_newest_first(*conditions).limit(most))]
 
 
-def _views(connection: Connection, run_ids: Sequence[str]) -> list[ReplacementView]:
-    steps = (
-        select(events.c.run_id, func.count().label("steps"))
-        .where(events.c.run_id.in_(run_ids), events.c.kind == EventKind.STEP)
-        .group_by(events.c.run_id)
-    )
-    numbers = {row.run_id: row.steps for row in connection.execute(steps)}
-    found = events_of_runs(connection, run_ids)
-    views = [view_of(found.get(run_id) or events_of(connection, run_id)) for run_id in run_ids]
-    plans = plans_of_runs(connection, [view.run_id for view in views if view.action])
-
-    def completed(view: ReplacementView) -> ReplacementView:
-        procedure = procedure_of_recovery(plans.get(view.run_id, []))
-        return view.model_copy(update={"steps": numbers.get(view.run_id, 0), "procedure": procedure})
-
-    return [*map(completed, views)]
+def _page(
+    connection: Connection, filters: Filters, limit: int, cursor: str | None
+) -> tuple[Sequence[str], str | None]:
+    """The ids of the runs of one page, and the cursor of the next page."""
+    query = _newest_first(*_conditions(filters))
+    if cursor is not None:
+        query = query.where(tuple_(first.c.at, first.c.run_id) < tuple_(*_position(connection, cursor)))
+    found = connection.execute(query.limit(limit + 1)).all()
+    last = found[limit - 1] if len(found) > limit else None
+    return [row.run_id for row in found[:limit]], _cursor(last.at, last.run_id) if last else None
 
 
 def _newest_first(*conditions: ColumnElement[bool]) -> Select[tuple[str, str]]:

@@ -87,6 +87,7 @@ heads = sa.Table(
     sa.Column("previous", sa.String(64), nullable=False),
     sa.Column("hash", sa.String(64), nullable=False),
 )
+HEADS_OF_RUN = sa.Index("audit_heads_of_run", heads.c.run_id)
 keys = sa.Table(
     "idempotency_keys",
     metadata,
@@ -101,6 +102,10 @@ keys = sa.Table(
 
 class AuditUnavailable(Exception):
     """The audit database cannot be used; the message says why and what to do."""
+
+
+class RunAltered(AuditUnavailable):
+    """The events of a run do not match their hashes, so nothing that they say is shown."""
 
 
 class AuditDatabase:
@@ -125,6 +130,8 @@ class AuditDatabase:
     @contextmanager
     def _read(self) -> Iterator[sa.Connection]:
         with database_errors(self._engine), self._engine.connect() as connection:
+            if connection.dialect.name == "postgresql":  # hide concurrent appends, as SQLite always does
+                connection.execution_options(isolation_level="REPEATABLE READ")
             yield connection
 
 
@@ -206,12 +213,6 @@ def lock_appends(connection: sa.Connection) -> None:
         connection.execute(sa.text("SELECT pg_advisory_xact_lock(:number)"), {"number": APPEND_LOCK})
 
 
-def read_one_snapshot(connection: sa.Connection) -> None:
-    """Hide concurrent appends from this transaction; SQLite always does so."""
-    if connection.dialect.name == "postgresql":
-        connection.execute(sa.text("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ"))
-
-
 def migrate(engine: sa.Engine) -> None:
     """Update the schema to this release, if it is older."""
     with engine.connect().execution_options(writes=True) as connection, connection.begin():
@@ -268,8 +269,8 @@ def _create_missing_indices(connection: sa.Connection) -> None:
     The indices are not a migration, because nothing depends on them. In PostgreSQL only the owner of the tables may
     create them; until then, events are still stored, and lists are merely slower.
     """
-    known = {index["name"] for index in sa.inspect(connection).get_indexes("audit_events")}
-    missing = [index for index in INDICES if index.name not in known]
+    known = {index["name"] for table in APPENDED for index in sa.inspect(connection).get_indexes(table)}
+    missing = [index for index in (*INDICES, HEADS_OF_RUN) if index.name not in known]
     if not missing:
         return
     with suppress(ProgrammingError), connection.begin_nested():

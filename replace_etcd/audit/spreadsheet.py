@@ -8,24 +8,47 @@ import re
 from collections.abc import Iterable
 from typing import TextIO
 
+from replace_etcd.audit import periods
 from replace_etcd.audit.events import text_of
-from replace_etcd.audit.summary import procedure_of, summary_of
+from replace_etcd.audit.summary import procedure_of, summary_of, time_of
 from replace_etcd.audit.views import ReplacementDetails, ReplacementView
 from replace_etcd.runtime.control_characters import escaped
 
 BEGINS_A_FORMULA = re.compile(r"""(^|[,;|\t\r\n"'])(?=\s*[=+\-@\uff1d\uff0b\uff0d\uff20])""")
 BYTE_ORDER_MARK = "\ufeff"
 """Excel reads a CSV file as UTF-8 only if the file begins with this mark."""
-ADDED = ("action", "request_reason", "requester_verified", "approval_channel", "approval_verified")
-OF_DETAILS = (
+COLUMNS = (
+    *(
+        "run_id",
+        "workflow_id",
+        "user_cluster",
+        "replica",
+        "incident",
+        "requested_by",
+        "approved_by",
+        "dry_run",
+    ),
+    *(
+        "started_at",
+        "finished_at",
+        "outcome",
+        "reason",
+        "waiting_for",
+        "steps",
+        "admin_cluster",
+        "took_seconds",
+    ),
+    *("action", "request_reason", "requester_verified", "approval_channel", "approval_verified"),
     *("cause", "procedure", "old_member_id", "new_member_id", "snapshot", "snapshot_sha256"),
     *("cluster", "evidence", "approved_plan_at", "acted_as", "changed", "lost", "left"),
-)
-COLUMNS = (
-    *(name for name in ReplacementView.model_fields if name not in (*ADDED, *OF_DETAILS, "running_at")),
-    "took_seconds",
-    *ADDED,
-    *OF_DETAILS,
+    *(
+        "approved_at",
+        "approval_comment",
+        "working_seconds",
+        "without_member_seconds",
+        "without_spare_voter_seconds",
+    ),
+    *("stated_requester", "stated_approver", "altered"),
 )
 """Newer columns come last, so that released columns keep their positions."""
 LONGEST_CELL = 32_000
@@ -51,7 +74,7 @@ def _row(run: ReplacementView | ReplacementDetails) -> dict[str, object]:
         "took_seconds": seconds,
         "requester_verified": view.requester_verified,
     }
-    if isinstance(run, ReplacementDetails):
+    if isinstance(run, ReplacementDetails) and not view.altered:
         values |= _of_details(run)
     return {name: _cell(value) if isinstance(value, str) else value for name, value in values.items()}
 
@@ -60,7 +83,8 @@ def _of_details(details: ReplacementDetails) -> dict[str, object]:
     result = details.result
     snapshot = details.snapshot
     planned = next((each.plan.target.member_id for each in details.plans if each.plan.target), None)
-    answers = summary_of(details).model_dump(include=set(OF_DETAILS))
+    approval = details.approval
+    answers = summary_of(details).model_dump(include=set(COLUMNS))
     return {name: "; ".join(statements) for name, statements in answers.items()} | {
         "procedure": procedure_of(details.plans),
         "old_member_id": (result and result.old_member_id) or planned,
@@ -68,7 +92,23 @@ def _of_details(details: ReplacementDetails) -> dict[str, object]:
         "snapshot": snapshot and f"{snapshot.host}:{snapshot.path}",
         "snapshot_sha256": snapshot and snapshot.sha256,
         "approved_plan_at": next((text_of(each.at) for each in details.plans if each.approved_by), None),
+        "approved_at": approval and text_of(time_of(approval, details)),
+        "approval_comment": approval and approval.data.get("comment"),
+        **_seconds(details),
     }
+
+
+def _seconds(details: ReplacementDetails) -> dict[str, float]:
+    view = details.replacement
+    if view.finished_at is None:
+        return {}
+    spans = {
+        "without_member_seconds": periods.without_member(details, view.finished_at),
+        "without_spare_voter_seconds": periods.without_spare_voter(details, view.finished_at),
+    }
+    seconds = {name: periods.seconds_of(each) for name, each in spans.items() if each is not None}
+    seconds["working_seconds"] = periods.working_seconds(details, view.finished_at)
+    return {name: round(float(value), 1) for name, value in seconds.items()}
 
 
 def _cell(value: str) -> str:

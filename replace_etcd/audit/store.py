@@ -5,18 +5,16 @@ from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime
 from typing import Self
 
-from sqlalchemy import select
-
-from replace_etcd.audit import chain, events, queries, schema, sessions
+from replace_etcd.audit import chain, events, queries, schema, sessions, verification
 from replace_etcd.audit.idempotency import KeyConflict, KeyEntry
 from replace_etcd.audit.queries import BadCursor
-from replace_etcd.audit.schema import AuditUnavailable
-from replace_etcd.audit.views import Filters, ReplacementDetails, details_of
+from replace_etcd.audit.schema import AuditUnavailable, RunAltered
+from replace_etcd.audit.views import Filters, ReplacementDetails
 from replace_etcd.models.audit import AuditEvent, EventKind
 from replace_etcd.models.kinds import RunKind
 from replace_etcd.temporal.admin_clusters import belongs_to_another_admin_cluster
 
-__all__ = ["AuditStore", "AuditUnavailable", "BadCursor", "KeyConflict", "KeyEntry"]
+__all__ = ["AuditStore", "AuditUnavailable", "BadCursor", "KeyConflict", "KeyEntry", "RunAltered"]
 
 
 class AuditStore(queries.Queries, sessions.ListedSessions):
@@ -67,14 +65,19 @@ class AuditStore(queries.Queries, sessions.ListedSessions):
         self.append([event])
 
     def show(self, run_id: str) -> ReplacementDetails | None:
-        """The details of one run; None if the audit has no event of that run."""
-        found = self.events_of(run_id)
-        return details_of(found) if found else None
+        """The details of one run; None if the audit has no event of that run. Raises `RunAltered`."""
+        with self._read() as connection:
+            run = next(iter(queries.stored_runs(connection, [run_id])), None)
+        if run and run.problem:
+            raise RunAltered(
+                f"the audit of this run was altered, so it is not shown: {run.problem};"
+                " check all runs with `replace-etcd audit verify`"
+            )
+        return run.details if run else None
 
     def each_in_detail(self, filters: Filters) -> Iterator[ReplacementDetails]:
-        """The details of every run that matches, the newest first, each with its line of the list."""
-        for view in self.each(filters):
-            yield details_of(self.events_of(view.run_id)).model_copy(update={"replacement": view})
+        """The details of every run that matches, the newest first. An altered run has only its line of the list."""
+        return (run.details for run in self.each_stored(filters))
 
     def newest_of(
         self, user_cluster: str, admin_cluster: str, workflow_ids: Sequence[str], *, kinds: Sequence[RunKind]
@@ -90,25 +93,18 @@ class AuditStore(queries.Queries, sessions.ListedSessions):
             and not belongs_to_another_admin_cluster(admin_cluster, view.workflow_id, user_cluster)
         )
         found = filter(None, [*usual, next(others, None)])
-        return max(found, key=lambda run_id: self.events_of(run_id)[0].at, default=None)
+        return max(found, key=lambda run_id: self.rows(run_id)[0].at, default=None)
 
     def rows(self, run_id: str) -> Sequence[chain.Row]:
         """The events of one run as they are stored, with their hashes."""
-        query = select(schema.events).where(schema.events.c.run_id == run_id).order_by(schema.events.c.number)
         with self._read() as connection:
-            return [chain.Row(**row._mapping) for row in connection.execute(query)]
+            return events.rows_of_runs(connection, [run_id]).get(run_id, [])
 
     def events_of(self, run_id: str) -> list[AuditEvent]:
-        """The events of one run, in their order."""
-        with self._read() as connection:
-            return events.events_of(connection, run_id)
+        """The events of one run, in their order. Unlike `show`, this does not check their hashes."""
+        return events.events_in(self.rows(run_id))
 
     def verify(self, noted_head: str | None = None) -> chain.Verification:
         """Recompute every hash; `noted_head`, the head of an earlier verification, must still exist."""
-        rows = select(schema.events).order_by(schema.events.c.run_id, schema.events.c.number)
         with self._read() as connection:
-            schema.read_one_snapshot(connection)
-            found = connection.execute(rows)
-            heads = connection.execute(select(schema.heads).order_by(schema.heads.c.id)).all()
-            stored = (chain.Row(**row._mapping) for row in found)
-            return chain.verify(stored, [chain.Head(**row._mapping) for row in heads], noted_head=noted_head)
+            return verification.verify(connection, noted_head)

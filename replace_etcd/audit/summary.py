@@ -3,11 +3,13 @@
 from collections.abc import Sequence
 from datetime import datetime
 
+from replace_etcd.audit import periods
 from replace_etcd.audit.consequences import changes_of, leftovers_of, losses_of
+from replace_etcd.audit.timeline import lasted
 from replace_etcd.audit.views import NOT_RECORDED, RecordedPlan, ReplacementDetails, StepView
 from replace_etcd.models import Message, kinds
 from replace_etcd.models.audit import IN_PARENT, KIND_OF_UPDATE, AuditEvent, EventKind
-from replace_etcd.models.channel import provenance_of
+from replace_etcd.models.channel import on_behalf, provenance_of
 from replace_etcd.models.etcd_diagnosis import ClusterCause, EtcdDiagnosis
 from replace_etcd.models.notice import WaitReason
 from replace_etcd.models.plan import Plan
@@ -30,6 +32,7 @@ LABELS = {
     "evidence": "evidence",
     "requested": "requested",
     "approved": "approved",
+    "took": "took",
     "acted_as": "acted as",
     "changed": "changed",
     "lost": "lost",
@@ -45,6 +48,7 @@ class Summary(Message):
     evidence: list[str]
     requested: list[str]
     approved: list[str]
+    took: list[str]
     acted_as: list[str]
     """The Kubernetes users."""
     changed: list[str]
@@ -79,6 +83,7 @@ def summary_of(details: ReplacementDetails) -> Summary:
         evidence=_evidence(details) or placeholder,
         requested=_requested(details),
         approved=[_approved(details), *_four_eyes(details), *dict.fromkeys(_other_answers(details))],
+        took=_took(details),
         acted_as=[*dict.fromkeys(step.acted_as for step in details.steps if step.acted_as)] or placeholder,
         changed=changes_of(details),
         lost=placeholder if is_fleet else losses_of(details),
@@ -162,6 +167,7 @@ def _of_checks(plan: Plan) -> list[str]:
 def _requested(details: ReplacementDetails) -> list[str]:
     view = details.replacement
     trust = "name verified by a token of the HTTP API" if view.requester_verified else "name only stated"
+    trust += on_behalf(view.stated_requester)
     who = f"{view.requested_by} ({trust})" if view.requested_by else f"somebody ({NOT_RECORDED})"
     return [
         f"{who} at {_moment(view.started_at)}",
@@ -180,7 +186,7 @@ def _reset(step: StepView) -> str:
 
 def _approved(details: ReplacementDetails) -> str:
     view = details.replacement
-    approval = next((each for each in reversed(details.events) if each.kind is EventKind.APPROVED), None)
+    approval = details.approval
     # The approval of a fleet's child went to the parent. If the child was imported, only its result names the approver.
     if approval is None and details.result and details.result.approved_by:
         return f"{details.result.approved_by} ({UNKNOWN_PROVENANCE})"
@@ -197,7 +203,7 @@ def _approved(details: ReplacementDetails) -> str:
         return f"{who}, for many replicas at once, in the run {parent}"
     plan = next((each for each in reversed(details.plans) if each.approved_by), None)
     which = f": plan {plan.number} of {_moment(plan.at)}" if plan else ""
-    return f"{who} at {_moment(_time_of(approval, details))}{which}"
+    return f"{who} at {_moment(time_of(approval, details))}{which}"
 
 
 def _four_eyes(details: ReplacementDetails) -> list[str]:
@@ -209,21 +215,21 @@ def _four_eyes(details: ReplacementDetails) -> list[str]:
 
 def _other_answers(details: ReplacementDetails) -> list[str]:
     """Every answer but the approval, accepted or not, and each hold that got no answer."""
-    lines, hold, has_ended = [], None, False
-    for event in details.events:
-        has_ended = has_ended or event.kind is EventKind.FINISHED
-        if has_ended and event.kind is EventKind.STOP_REQUESTED:
-            continue  # an aborted run cancels its own workflow
+    lines, hold = [], None
+    for event in details.sent_events:
         if event.kind is EventKind.ASKED:
             hold = event if event.data.get("waiting_for") == WaitReason.HELD else None
         elif event.kind is EventKind.REJECTED:
             sender, answer = event.data.get("by") or "somebody", event.data.get("update")
             lines.append(f"{sender}'s {answer} was rejected at {_moment(event.at)}: {event.data.get('why')}")
+        elif event.kind is EventKind.INTERRUPTED and event is details.end_in_temporal:
+            by = f" by {event.data['by']} (name only stated)" if event.data.get("by") else ""
+            lines.append(f"the run was ended{by} at {_moment(event.at)}: {event.data['reason']}")
         elif event.kind in OTHER_ANSWERS:
             what = OTHER_ANSWERS[event.kind].format(choice=event.data.get("choice"))
             what += ", which ended a hold" if hold and event.kind is not EventKind.RESOLVED else ""
             why = event.data.get("comment") or event.data.get("reason")
-            at = _moment(_time_of(event, details))
+            at = _moment(time_of(event, details))
             lines.append(f"{_sender_of(event)} {what} at {at}" + (f": {why}" if why else ""))
             hold = None
     if hold and details.replacement.outcome:
@@ -231,7 +237,23 @@ def _other_answers(details: ReplacementDetails) -> list[str]:
     return lines
 
 
-def _time_of(answer: AuditEvent, details: ReplacementDetails) -> datetime:
+def _took(details: ReplacementDetails) -> list[str]:
+    view = details.replacement
+    if view.finished_at is None or view.took is None:
+        return ["the run has not ended"]
+    total, working = view.took.total_seconds(), periods.working_seconds(details, view.finished_at)
+    lines = [
+        lasted(total) + (f", or {lasted(working)} without the waits for a person" if working < total else "")
+    ]
+    if spans := periods.without_member(details, view.finished_at):
+        still = ", and still at the end" if spans[-1].is_open else ""
+        lines.append(f"etcd was without the member for {lasted(periods.seconds_of(spans))}{still}")
+    if spans := periods.without_spare_voter(details, view.finished_at):
+        lines.append(f"etcd had no spare voter for {lasted(periods.seconds_of(spans))} of the run")
+    return lines
+
+
+def time_of(answer: AuditEvent, details: ReplacementDetails) -> datetime:
     """Return when an answer was first sent. A reset repeats answers, and their events then have the later time.
 
     Temporal repeats an update before the run has examined the reset, so an answer after that examination is a new one.

@@ -85,6 +85,8 @@ class ReplacementView(Message):
     """The people for whom a bot says that it has requested or approved the run. Nobody verifies these names."""
     procedure: str = Field(default="", exclude_if=lambda name: not name)
     """Set only for a recovery whose plan has chosen a procedure, such as `free-space` or `add-members`."""
+    altered: IfSet[str] = ""
+    """How the run's events differ from their hashes. The other fields then only identify the run."""
     running_at: datetime | None = Field(default=None, exclude=True)
     """For a run without an end, a time at which it was running. Only Temporal knows whether it still runs."""
 
@@ -117,6 +119,8 @@ class ReplacementView(Message):
     @property
     def state(self) -> str:
         """The outcome in words, such as "undone" or "repaired" for `recovered`; or what the run waits for."""
+        if self.altered:
+            return "altered in the audit"
         if self.outcome is Outcome.RECOVERED:
             return event_in_words(self.outcome, self.procedure or self.action)
         running = f"running as of {self.running_at or self.started_at:%Y-%m-%d %H:%M} UTC"
@@ -190,6 +194,26 @@ class ReplacementDetails(Message):
         return next((each.plan.diagnosis for each in self.plans if each.plan.diagnosis), None)
 
     @property
+    def sent_events(self) -> list[AuditEvent]:
+        """The events without the cancellation by which an aborted run ends itself, which nobody has sent."""
+        ends = (number for number, event in enumerate(self.events) if event.kind is EventKind.FINISHED)
+        end = next(ends, len(self.events))
+        return [
+            *self.events[:end],
+            *(each for each in self.events[end:] if each.kind is not EventKind.STOP_REQUESTED),
+        ]
+
+    @property
+    def approval(self) -> AuditEvent | None:
+        """The latest approval."""
+        return _last(self.events, EventKind.APPROVED)
+
+    @property
+    def end_in_temporal(self) -> AuditEvent | None:
+        """The end of an interrupted run, if the audit has it from the run's history, together with every step."""
+        return _end_in_temporal(self.events)
+
+    @property
     def resets(self) -> list[StepView]:
         """The steps that have examined a reset of the run's workflow."""
         return [step for step in self.steps if step.name == EXAMINE_RESET]
@@ -207,7 +231,8 @@ class ReplacementDetails(Message):
         end = _last(self.events, *ENDS)
         stored = end and end.data.get("found", {}).get("internal:failure")
         with suppress(ValidationError):  # a newer release may have further kinds of command
-            return Failure.model_validate(stored) if stored else None
+            in_temporal = self.end_in_temporal.data["reason"] if self.end_in_temporal else ""
+            return Failure.of(in_temporal, Failure.model_validate(stored)) if stored else None
         return None
 
 
@@ -233,7 +258,9 @@ def view_of(events: Sequence[AuditEvent]) -> ReplacementView:
         started_at=started.at if started else first.at,
         finished_at=end.at if end else None,
         outcome=end.outcome if end else None,
-        reason=end.data.get("reason", "") if end else "",
+        reason="; ".join(
+            dict.fromkeys(each.data.get("reason", "") for each in (_end_in_temporal(events), end) if each)
+        ),
         waiting_for=None if end else _waiting_for(events),
         steps=sum(event.kind is EventKind.STEP for event in events),
         admin_cluster=_known(events, "admin_cluster") or "",
@@ -325,6 +352,12 @@ def _members_after(steps: Sequence[StepView], end: AuditEvent | None) -> list[Me
 
 def _last(events: Sequence[AuditEvent], *kinds: EventKind) -> AuditEvent | None:
     return next((event for event in reversed(events) if event.kind in kinds), None)
+
+
+def _end_in_temporal(events: Sequence[AuditEvent]) -> AuditEvent | None:
+    return next(
+        (each for each in events if each.kind is EventKind.INTERRUPTED and "source" in each.data), None
+    )
 
 
 def _known(events: Sequence[AuditEvent], field: str) -> str | None:

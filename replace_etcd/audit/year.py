@@ -82,7 +82,9 @@ def sum_up(number: int, runs: Sequence[ReplacementView]) -> Year:
     """Summarise the replacements of a year."""
     views = [view for view in runs if view.kind.replaces_members]
     took = [view.took.total_seconds() for view in views if view.outcome is Outcome.REPLACED and view.took]
-    outcomes = Counter(view.outcome_in_words or "last seen running" for view in views)
+    outcomes = Counter(
+        view.outcome_in_words or (view.state if view.altered else "last seen running") for view in views
+    )
     replacements = [view for view in views if view.outcome is Outcome.REPLACED]
     members = Counter((view.admin_cluster, view.user_cluster, view.replica) for view in replacements)
     return Year(
@@ -103,7 +105,7 @@ def sum_up(number: int, runs: Sequence[ReplacementView]) -> Year:
 def state_of(view: ReplacementView) -> str:
     """The state of a replacement as a CSS class: good, mild, open (no end is recorded) or bad."""
     if view.outcome is None:
-        return "open"
+        return "bad" if view.altered else "open"
     if view.action == "undo" and view.outcome in GOOD:  # etcd is as it was before its recovery
         return "mild"
     return "good" if view.outcome in GOOD else "bad" if view.outcome in BAD else "mild"

@@ -12,6 +12,8 @@ from replace_etcd.models.target import IfSet
 
 # Outcomes that need no action: the run has succeeded, or a person ended it and nothing is worse than before.
 GOOD_ENDS = (Outcome.REPLACED, Outcome.RECOVERED, Outcome.DECLINED, Outcome.CANCELLED, Outcome.PLANNED)
+AFTER_A_WAIT = (Outcome.DECLINED, Outcome.CANCELLED, Outcome.LEFT_INCOMPLETE)
+"""A person can end a wait with these outcomes. etcd is then not asked again, so its state always has its time."""
 NOT_FINISHED = "not finished"
 """What people read instead of "rolled back", if a change of the run stays."""
 
@@ -113,17 +115,21 @@ def _answers(notice: Notice) -> list[str]:
     return [f"Possible answers: {', '.join(on_page)}{until}"] if notice.choices else []
 
 
+def _now(notice: Notice) -> datetime | None:
+    return None if notice.event in AFTER_A_WAIT else notice.at
+
+
 def sentence(notice: Notice) -> str:
     """Format the notice as one line: how etcd is, what has happened, and the possible answers."""
     situation = notice.situation or Situation()
-    state = ". ".join(filter(None, [situation.writes, situation.state_at(notice.at)]))
+    state = ". ".join(filter(None, [situation.writes, situation.state_at(_now(notice))]))
     return ". ".join(each.removesuffix(".") for each in (*_statements(notice, [state]), *_answers(notice)))
 
 
 def paragraphs(notice: Notice) -> str:
     """Format the notice for a chat, with each statement, the link and each command on a line of its own."""
     situation = notice.situation or Situation()
-    lines = [*_statements(notice, situation.lines_of_state(notice.at)), *map(one_line, situation.stays)]
+    lines = [*_statements(notice, situation.lines_of_state(_now(notice))), *map(one_line, situation.stays)]
     if remedy := situation.whole_remedy:
         advice = remedy.advice
         lines += [advice.reason, *map(str, advice.lines("Next: "))]

@@ -77,17 +77,18 @@ class Situation(Message):
         """The state with its time, if that is known."""
         return self._dated(self.state)
 
-    def state_at(self, now: datetime) -> str:
-        """The state, with its time if it is no longer current."""
-        return self.dated_state if self._is_old(now) else self.state
+    def state_at(self, now: datetime | None) -> str:
+        """The state, with its time unless the state is still current at `now`."""
+        return self.dated_state if now is None or self.is_old(now) else self.state
 
     def lines_of_state(self, now: datetime | None = None) -> list[str]:
         """The state as lines. The last line says when it was observed, unless the state is still current at `now`."""
         *first, last = [*filter(None, [self.writes]), *(self.state_lines or [self.state])]
-        return [*first, self._dated(last) if now is None or self._is_old(now) else last] if self.state else []
+        return [*first, self._dated(last) if now is None or self.is_old(now) else last] if self.state else []
 
     def _dated(self, text: str) -> str:
         return f"{text} (as of {self.seen_at:%Y-%m-%d %H:%M} UTC)" if text and self.seen_at else text
 
-    def _is_old(self, now: datetime) -> bool:
+    def is_old(self, now: datetime) -> bool:
+        """Whether the state is too old to be shown without its time."""
         return self.seen_at is not None and now - self.seen_at > STILL_CURRENT

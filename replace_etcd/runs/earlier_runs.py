@@ -9,7 +9,7 @@ import json
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from datetime import UTC, datetime
+from datetime import UTC
 from itertools import takewhile
 from typing import Any
 
@@ -19,9 +19,10 @@ from temporalio.api.history.v1 import HistoryEvent
 from temporalio.client import WorkflowHistory
 
 from replace_etcd import stored
-from replace_etcd.audit import history_import
+from replace_etcd.audit.history_import import DELIVERY
+from replace_etcd.audit.undelivered import before_upgrades, kind_of
 from replace_etcd.models import changed, kinds
-from replace_etcd.models.audit import IN_PARENT, KIND_OF_UPDATE, AuditEvent, EventKind
+from replace_etcd.models.audit import IN_PARENT, AuditEvent, EventKind
 from replace_etcd.models.failed_replicas import FailedReplica, Stage
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.notice import WaitReason
@@ -32,13 +33,11 @@ from replace_etcd.models.request import Approval, Choice
 from replace_etcd.models.reset import BeforeUpgrade, FleetBeforeUpgrade
 from replace_etcd.models.result import Outcome, ReplacementResult
 from replace_etcd.models.situation import Situation
-from replace_etcd.models.steps import LONG_AGO, SnapshotTaken
+from replace_etcd.models.steps import SnapshotTaken
 from replace_etcd.runs.replacement_effects import digest_of_effects
 
-DELIVERY = "append_audit_events"
 DELETIONS_OF_THE_RECORD = ("delete_replacement_record", "delete_recovery_record")
 RESOLVE = {f"resolve {choice.value}" for choice in Choice}
-NEVER = datetime.max.replace(tzinfo=UTC)
 WAS_HELD = "the run was on hold before the upgrade"
 
 
@@ -51,39 +50,14 @@ class _Activity:
     result: dict[str, Any]
 
 
-def audit_events_in(histories: Sequence[WorkflowHistory]) -> list[AuditEvent]:
-    """Return all events of these runs for the audit: those that a run has delivered or tried to, and the later ones."""
-    events = []
-    for history in histories:
-        batches = (each.input["events"] for each in _activities_in(history) if each.name == DELIVERY)
-        delivered = {event["key"]: AuditEvent.model_validate(event) for batch in batches for event in batch}
-        events += [*delivered.values(), *_undelivered(history, [*delivered.values()])]
-    return events
-
-
-def _undelivered(history: WorkflowHistory, delivered: Sequence[AuditEvent]) -> list[AuditEvent]:
-    if _kind_of(history).has_children:  # each child has its own audit
-        return []
-    last = max((event.at for event in delivered), default=LONG_AGO)
-    # An audit event has the time at which its workflow task began. Steps end before that, updates after.
-    tasks = (each for each in history.events if each.HasField("workflow_task_started_event_attributes"))
-    next_task = next((at for task in tasks if (at := task.event_time.ToDatetime(UTC)) > last), NEVER)
-    return [
-        event
-        for event in history_import.events_of(history.to_json())
-        if event.at > (next_task if event.kind in KIND_OF_UPDATE.values() else last)
-        and event.kind not in (EventKind.STARTED, EventKind.INTERRUPTED)
-    ]
-
-
 def before_upgrade(
     histories: Sequence[WorkflowHistory], user_cluster: str, record: Record | None
 ) -> BeforeUpgrade:
     """Return what the run that continues these runs has to know. `record` is their record, if that exists."""
-    events = [*map(stored.upgraded_event, audit_events_in(histories))]
+    events = [*map(stored.upgraded_event, before_upgrades(histories))]
     activities = [activity for history in histories for activity in _activities_in(history)]
     found = _with_late_decline(_answers_in(events), histories[-1])
-    if _kind_of(histories[-1]).has_children:
+    if kind_of(histories[-1]).has_children:
         return changed(found, fleet=_fleet_in(histories, events, activities))
     plans = [each.result["plan"] for each in activities if each.result.get("plan")]
     if record and record.phase is Phase.HELD and not found.held_since:  # the question was not delivered
@@ -91,7 +65,7 @@ def before_upgrade(
             found, hold=Failure.of(WAS_HELD, Failure.stating(record.reason)), held_since=record.updated_at
         )
     if record is None:
-        result = _result_after(activities, _kind_of(histories[-1]), user_cluster)
+        result = _result_after(activities, kind_of(histories[-1]), user_cluster)
     elif record.outcome:
         result = ReplacementResult(outcome=record.outcome, user_cluster=user_cluster, reason=record.reason)
     else:
@@ -266,10 +240,6 @@ def _activities_in(history: WorkflowHistory) -> list[_Activity]:
         for event in history.events
         if (said := event.activity_task_scheduled_event_attributes).activity_type.name
     ]
-
-
-def _kind_of(history: WorkflowHistory) -> kinds.RunKind:
-    return kinds.of_type(history.events[0].workflow_execution_started_event_attributes.workflow_type.name)
 
 
 def _json_in(payloads: Payloads | None) -> dict[str, Any]:

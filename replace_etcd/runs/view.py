@@ -123,12 +123,12 @@ class RunView:
         if self.found.is_running:
             is_stopping = bool(self.answers) and self.answers[-1].kind in STOPS
             return "stop requested" if is_stopping else "running", "open"
-        return ("failed", "bad") if self.view.finished_at else ("no end recorded", "open")
+        return ("failed", "bad") if self.view.finished_at else (self.view.state, "open")
 
     @property
     def answers(self) -> list[AuditEvent]:
         """The answers that the run has accepted, as far as the audit has them."""
-        events = self.found.details.events if self.found.details else []
+        events = self.found.details.sent_events if self.found.details else []
         return [event for event in events if event.kind in ANSWERS]
 
     @property

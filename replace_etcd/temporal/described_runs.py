@@ -15,7 +15,6 @@ from temporalio.service import RPCError, RPCStatusCode
 
 from replace_etcd.models import kinds
 from replace_etcd.models.failure import Failure
-from replace_etcd.models.janitor import ID_PREFIX, RestoreResult
 from replace_etcd.models.record import Record
 from replace_etcd.models.reset import ResetExamined
 from replace_etcd.models.result import Outcome
@@ -75,13 +74,14 @@ class TemporalRuns:
         handle = self._client.get_workflow_handle(workflow_id, run_id=run_id)
         try:
             last = await upgrades.last_of_chain(self._client, await handle.describe(rpc_timeout=TIMEOUT))
-            status, handle = last.status, self._client.get_workflow_handle(workflow_id, run_id=last.run_id)
-            if status in (Status.TERMINATED, Status.TIMED_OUT) and not await upgrades.is_continued(
-                self._client, last
-            ):
-                return UnrecordedEnd(Outcome.INTERRUPTED, "ended from outside; it left no record")
-            if status == Status.FAILED:
-                await handle.result(rpc_timeout=TIMEOUT)
+            if last.status not in (Status.TERMINATED, Status.TIMED_OUT, Status.FAILED):
+                return None
+            end = await upgrades.end_of(self._client, last)
+            if (why := upgrades.why_interrupted(end)) and not upgrades.is_upgrade(end):
+                return UnrecordedEnd(Outcome.INTERRUPTED, why, last.run_id)
+            await self._client.get_workflow_handle(workflow_id, run_id=last.run_id).result(
+                rpc_timeout=TIMEOUT
+            )
         except RPCError:
             return None
         except WorkflowFailureError as failure:
@@ -156,22 +156,6 @@ class TemporalRuns:
             for run in await any_id.search(self._client, task_queue, kind, recent)
             if (namespace := run.typed_search_attributes.get(USER_CLUSTER))
         }
-
-    async def is_restored(self, user_cluster: str, run_id: str) -> bool:
-        """Whether the janitor is running for the user cluster or has handled this run; true if that is unknown.
-
-        Only the janitor's newest run is read, because it has one run at a time for each user cluster.
-        """
-        handle = self._client.get_workflow_handle(f"{ID_PREFIX}{user_cluster}", result_type=RestoreResult)
-        try:
-            status = (await handle.describe(rpc_timeout=TIMEOUT)).status
-            if status != Status.COMPLETED:
-                return status == Status.RUNNING
-            restored = await handle.result(rpc_timeout=TIMEOUT)
-        except RPCError as error:
-            return error.status is not RPCStatusCode.NOT_FOUND
-        handled = [record for record in restored.records if record.outcome]
-        return run_id in [await self.original_run_id(each.workflow_id, each.run_id) for each in handled]
 
     async def _state_of(self, record: Record) -> Chain:
         newest = await self._describe(record, run_id="")

@@ -33,6 +33,8 @@ class UnrecordedEnd:
 
     outcome: Outcome
     reason: str
+    run_id: str = ""
+    """The run whose history has that end. After an upgrade, the audit knows the run by another ID."""
 
 
 @dataclass(frozen=True)
@@ -81,10 +83,3 @@ class ReplacementRuns(Protocol):
 
     async def recent_namespaces(self, task_queue: str) -> set[str]:
         """The namespaces of the newest runs and plans, which include those of alerts; none if that is unknown."""
-
-    async def is_restored(self, user_cluster: str, run_id: str) -> bool:
-        """Whether the janitor is running for the user cluster or has handled this run, and so records the run's end.
-
-        If the admin cluster is named, `user_cluster` has the form `ADMIN_CLUSTER.USER_CLUSTER`. The result is also true
-        if the answer is unknown, because the caller asks again later.
-        """

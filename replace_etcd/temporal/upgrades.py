@@ -86,14 +86,15 @@ async def decrypted_history(client: Client, workflow_id: str, run_id: str) -> Wo
 async def is_continued(client: Client, run: WorkflowExecution) -> bool:
     """Whether an upgrade has terminated this run, so that another run continues it."""
     try:
-        return run.status is WorkflowExecutionStatus.TERMINATED and is_upgrade(await _end_of(client, run))
+        return run.status is WorkflowExecutionStatus.TERMINATED and is_upgrade(await end_of(client, run))
     except RPCError as error:
         if error.status is not RPCStatusCode.NOT_FOUND:  # the list still has a run that was deleted
             raise
         return False
 
 
-async def _end_of(client: Client, run: WorkflowExecution) -> HistoryEvent:
+async def end_of(client: Client, run: WorkflowExecution) -> HistoryEvent:
+    """Return the last event of a closed run."""
     handle = client.get_workflow_handle(run.id, run_id=run.run_id)
     return await anext(
         handle.fetch_history_events(event_filter_type=WorkflowHistoryEventFilterType.CLOSE_EVENT)
@@ -105,6 +106,20 @@ def is_upgrade(end: HistoryEvent) -> bool:
     return _says_upgrade(end.workflow_execution_terminated_event_attributes.reason)
 
 
+def why_interrupted(end: HistoryEvent) -> str:
+    """Return Temporal's reason if this last event of a run has left the run no time to end itself; otherwise empty."""
+    failure = end.workflow_execution_failed_event_attributes.failure
+    match end.WhichOneof("attributes"):
+        case "workflow_execution_terminated_event_attributes":
+            reason = end.workflow_execution_terminated_event_attributes.reason
+            return f"terminated in Temporal: {reason or 'no reason given'}"
+        case "workflow_execution_timed_out_event_attributes":
+            return "timed out in Temporal: the workflow's execution timeout has passed"
+        case "workflow_execution_failed_event_attributes" if not failure.HasField("application_failure_info"):
+            return f"failed in Temporal: {failure.cause.message or failure.message}"
+    return ""
+
+
 def _says_upgrade(reason: str) -> bool:
     """Temporal's CLI puts the user's name before the reason of a reset."""
     return reason.endswith(UPGRADE)
@@ -114,7 +129,7 @@ async def last_of_chain(client: Client, run: WorkflowExecutionDescription) -> Wo
     """Follow upgrades and continue-as-new to the last run of the chain. Only a fleet continues as new."""
     while True:
         if run.status is WorkflowExecutionStatus.CONTINUED_AS_NEW:
-            end = await _end_of(client, run)
+            end = await end_of(client, run)
             run_id = end.workflow_execution_continued_as_new_event_attributes.new_execution_run_id
         else:
             run_id = await successor_of(client, run.id, run.run_id) if await is_continued(client, run) else ""

@@ -66,7 +66,7 @@ class ScriptedRuns:
         self.cancelled: list[str] = []
         self.newest: dict[str, bool] = {}
         self.ends: dict[str, UnrecordedEnd] = {}
-        self.restored: set[str] = set()
+        self.histories = {}
         self.recent: set[str] = set()
 
     async def state_of(self, record: Record) -> Chain:
@@ -85,8 +85,8 @@ class ScriptedRuns:
     async def recent_namespaces(self, task_queue: str) -> set[str]:
         return self.recent
 
-    async def is_restored(self, user_cluster: str, run_id: str) -> bool:
-        return run_id in self.restored
+    async def histories_of(self, workflow_id, run_ids):
+        return [self.histories[run_id] for run_id in run_ids if run_id in self.histories]
 
     async def requested_by(self, workflow_id: str, run_id: str) -> str:
         return "temporal-cli:ann@host"

@@ -30,6 +30,7 @@ class Journal:
         self.kept: list[KeptDirectory] = []
         self.etcd: EtcdNow | None = None
         """etcd's health according to the last step that has asked; None once a later step may have changed it."""
+        self.etcd_seen_at: datetime | None = None
         self._left: dict[str, list[Failure]] = {}
         """By the name of a step, what that step has deliberately left in place."""
 
@@ -72,6 +73,7 @@ class Journal:
         """Keep what a successful step says about etcd's health, and about the objects that it restores or leaves."""
         # An earlier observation stays valid only in the last phases, in which etcd already serves again.
         self.etcd = result.etcd or (self.etcd if phase in (Phase.VERIFYING, Phase.RESTORING) else None)
+        self.etcd_seen_at = result.finished_at if result.etcd else self.etcd_seen_at
         if isinstance(result, LeftInPlace):
             # A restoring step replaces its earlier leftovers. Other steps run once per volume, and add to theirs.
             earlier = [] if restores else self._left.get(name, [])
@@ -83,6 +85,7 @@ class Journal:
     def note_health(self, etcd: EtcdNow | None) -> None:
         """Replace what the last step has said about etcd's health."""
         self.etcd = etcd
+        self.etcd_seen_at = self.done[-1].finished_at if self.done else None
 
     def forget_restored(self, name: str | None = None) -> None:
         """Remove the step `name` from `restored`; without a name, remove every step."""

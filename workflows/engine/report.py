@@ -147,7 +147,7 @@ class RunReport(Generic[RequestT]):
         situation = (question and question.situation) or self._ending
         if self._journal.etcd:
             return situations.with_health(
-                situation, self._journal.etcd, self._journal.done[-1].finished_at, situations.pods_of(plan)
+                situation, self._journal.etcd, self._journal.etcd_seen_at, situations.pods_of(plan)
             )
         if plan is None:
             return situation

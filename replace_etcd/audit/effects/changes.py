@@ -90,7 +90,10 @@ def _steps_with_plans(details: ReplacementDetails) -> list[tuple[StepView, Plan 
 def _had_no_lasting_effect(step: StepView, details: ReplacementDetails) -> bool:
     """Whether a failed step can be ignored: it was repeated, or it is a removal that the rollback has disproved."""
     later = (each for each in details.steps if each.name == step.name and each.started_at > step.started_at)
-    is_not_removed = step.name == "remove_member" and details.replacement.outcome in ROLLED_BACK
+    is_not_removed = step.name == "remove_member" and (
+        details.replacement.outcome in ROLLED_BACK
+        or any(each.is_rollback for each in details.steps if each.by)
+    )
     return bool(step.error) and (is_not_removed or any(later))
 
 

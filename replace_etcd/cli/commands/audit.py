@@ -5,7 +5,7 @@ import json
 import os
 import sys
 from collections.abc import Callable, Iterator
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
 from dataclasses import asdict, dataclass
 from datetime import UTC, datetime
 from pathlib import Path
@@ -14,8 +14,10 @@ from typing import Annotated, Any, Literal, TextIO
 import typer
 from sqlalchemy import make_url
 
-from replace_etcd.audit import history_import, schema
+from replace_etcd.audit import history_import, schema, undelivered
+from replace_etcd.audit.chain import Row
 from replace_etcd.audit.page import replacement_page
+from replace_etcd.audit.queries import StoredRun
 from replace_etcd.audit.spreadsheet import BYTE_ORDER_MARK, write_csv
 from replace_etcd.audit.store import AuditStore, AuditUnavailable, BadCursor
 from replace_etcd.audit.summary import with_summary
@@ -38,6 +40,7 @@ from replace_etcd.runtime.waiting import waiting_for
 from replace_etcd.temporal import replacements
 from replace_etcd.temporal.encryption import Encryption
 from replace_etcd.temporal.service import encryption_keys
+from replace_etcd.temporal.upgrades import is_upgrade, why_interrupted
 
 app = App(
     help="Show who requested and approved each run, what was done, and how it ended."
@@ -197,20 +200,34 @@ def export(
     ] = "jsonl",
     output: Annotated[Path | None, "File to write. Default: standard output.", "FILE"] = None,
 ) -> int:
-    """Export runs as JSON Lines or CSV."""
+    """Export runs as JSON Lines or CSV; exit code 1 if the events of one of them were altered."""
+    altered = False
+
+    def report_if_altered(run: StoredRun) -> StoredRun:
+        nonlocal altered
+        if run.problem:
+            altered = True
+            print_message(f"the audit was altered: {run.problem}")
+        return run
+
     say_which_namespace()
     with _open_store() as store, _opened(output, "--output") as file:
-        filters = given.filters()
+        runs = map(report_if_altered, store.each_stored(given.filters()))
         if form == "excel":
             file.write(BYTE_ORDER_MARK)
         if form in ("csv", "excel"):
-            write_csv(file, store.each_in_detail(filters))
-            return Exit.OK
-        for view in store.each(filters):
-            for row in store.rows(view.run_id):  # with its internal fields, because the hash covers them
-                event = asdict(row) | {"body": json.loads(row.body)}
-                file.write(escaped_json(json.dumps(event, ensure_ascii=False)) + "\n")
-    return Exit.OK
+            write_csv(file, (run.details for run in runs))
+        else:
+            file.writelines(_json_line(row) for run in runs for row in run.rows)
+    return Exit.FAILED if altered else Exit.OK
+
+
+def _json_line(row: Row) -> str:
+    """Return an event with its internal fields, because the hash covers them."""
+    event = row._asdict()
+    with suppress(ValueError):  # an altered body stays text
+        event["body"] = json.loads(row.body)
+    return escaped_json(json.dumps(event, ensure_ascii=False)) + "\n"
 
 
 @app.command()
@@ -243,7 +260,7 @@ def import_(
     """Import runs that predate the audit, from histories that were exported from Temporal.
 
     Each file holds one history, as printed by `temporal workflow show -o json`.
-    A run that is already in the audit is not changed.
+    A run that is already in the audit is not changed, but a terminated run gets its missing steps.
     """
     code = Exit.OK
     encryption = Encryption(encryption_keys())
@@ -261,11 +278,14 @@ def import_(
 
 
 def _import(store: AuditStore, text: str, encryption: Encryption) -> str:
-    events = history_import.events_of(text, encryption)
+    history = history_import.history_from(text, encryption)
+    events = history_import.events_in(history)
     run_id = events[0].run_id
     known = store.events_of(run_id)
-    if known and not known[0].key.startswith("history:"):
-        return f"run {run_id} is already in the audit"
+    if not all(event.key.startswith("history:") for event in known):
+        if not why_interrupted(history.events[-1]) or is_upgrade(history.events[-1]):
+            return f"run {run_id} is already in the audit"
+        events = undelivered.later_events(history, [event for event in known if event.key.isdecimal()])
     admin_cluster = connection.settings().admin_cluster
     appended = store.append([event.model_copy(update={"admin_cluster": admin_cluster}) for event in events])
     return f"imported {counted(appended, 'event')} of run {run_id}"

@@ -15,11 +15,11 @@ from replace_etcd.audit.year import Year
 from replace_etcd.cli.console import new_console
 from replace_etcd.cli.render.text import (
     lines_of_failure,
+    print_account,
     print_lines,
     print_prose,
-    print_situation,
 )
-from replace_etcd.models.account import with_new_member
+from replace_etcd.models.account import account_of, with_new_member
 from replace_etcd.models.audit import ANSWERS, AuditEvent, EventKind
 from replace_etcd.models.channel import provenance_of
 from replace_etcd.models.failure import Failure
@@ -51,7 +51,15 @@ def print_page(page: Page, database: str) -> None:
 
 def _wide(page: Page) -> Table:
     table = Table(
-        "started (UTC)", "took", "namespace", "replica", "outcome", "incident", "requested by", "run"
+        "started (UTC)",
+        "took",
+        "namespace",
+        "replica",
+        "outcome",
+        "incident",
+        "requested by",
+        "approved by",
+        "run",
     )
     for view in page.items:
         cells = (
@@ -62,6 +70,7 @@ def _wide(page: Page) -> Table:
             view.state,
             view.incident or "-",
             _requester(view) or NOT_RECORDED,
+            _approver(view) or "-",
             view.run_id[:SHORT_ID],
         )
         table.add_row(*map(Text, cells))
@@ -109,7 +118,8 @@ def print_details(details: ReplacementDetails) -> None:
         print_prose(console, line)
     if details.result and details.result.situation:
         told = with_new_member(details.result.situation, details.result)
-        print_situation(console, told, Text(view.state))
+        print_lines(console, [told.writes, told.dated_state], "bold")
+        print_account(console, account_of(told), Text(view.state))
     elif view.reason:
         print_lines(console, lines_of_failure(_why_ended(details)))
     console.print()
@@ -139,7 +149,7 @@ def _print_answer(console: Console, label: str, statements: Sequence[str]) -> No
 def _print_plans_and_answers(console: Console, details: ReplacementDetails) -> None:
     plans = iter(details.plans)
     before = None
-    for event in details.events:
+    for event in details.sent_events:
         if event.kind in ANSWERS:
             print_prose(console, _answer(event))
         elif event.kind is EventKind.PLANNED and event.data.get("plan"):
@@ -190,11 +200,14 @@ def _requester(view: ReplacementView) -> str | None:
     return f"{view.requested_by} (name only stated)" if is_stated else view.requested_by
 
 
+def _approver(view: ReplacementView) -> str | None:
+    return f"{view.approved_by} (name only stated)" if view.approval_verified is False else view.approved_by
+
+
 def _who(view: ReplacementView) -> str:
     incident = f"{view.incident}, " if view.incident else ""
     requested = f"requested by {_requester(view) or f'somebody ({NOT_RECORDED})'}"
-    approved = f", approved by {view.approved_by}" if view.approved_by else ""
-    approved += " (name only stated)" if view.approval_verified is False else ""
+    approved = f", approved by {_approver(view)}" if view.approved_by else ""
     return f"{incident}{requested}{approved}"
 
 

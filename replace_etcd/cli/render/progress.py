@@ -389,7 +389,7 @@ def print_question(
         )
     # A person may repair etcd within seconds of a hold, and the run does not ask etcd again while it waits.
     is_approval = progress.waiting_for == APPROVAL
-    state = [told.state_at(datetime.now(UTC))] if is_approval else [told.writes, told.dated_state]
+    state = [told.dated_state] if is_approval else [told.writes, told.dated_state]
     print_lines(console, state, "bold")
     label = Text(f"{about}{_waiting(progress)}{until}", "bold yellow")
     print_account(console, account_of(told), label)

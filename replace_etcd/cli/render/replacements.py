@@ -36,7 +36,7 @@ from replace_etcd.models.commands import ours
 from replace_etcd.models.failed_replicas import FailedReplica, Stage
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.janitor import Restored
-from replace_etcd.models.notice import event_in_words
+from replace_etcd.models.notice import AFTER_A_WAIT, event_in_words
 from replace_etcd.models.overview import changes_of_replicas, findings_of_replicas
 from replace_etcd.models.recovery import Action
 from replace_etcd.models.recovery_names import REPAIR, names_of, procedure_in
@@ -138,7 +138,7 @@ def print_ending(console: Console, ending: Ending, *, verbose: bool = False) -> 
     if situation is None:  # such as after an end from outside
         situation = with_left(Situation.of(Failure.stating(ending.reason)), leftovers)
     account = account_of(with_new_member(situation, result))
-    state = situation.state_at(datetime.now(UTC))
+    state = situation.state_at(None if ending.outcome in AFTER_A_WAIT else datetime.now(UTC))
     if plan and (ending.outcome is Outcome.PLANNED or (ending.outcome is Outcome.REFUSED and plan.refusals)):
         print_plan(console, plan, verbose=verbose)
         if plan.needs_no_replacement or not ending.reason:

@@ -9,20 +9,18 @@ import re
 import sys
 import textwrap
 from collections.abc import Iterable, Sequence
-from datetime import UTC, datetime
 
 from rich.console import Console
 from rich.text import Text
 
 from replace_etcd.cli.invocation import current
 from replace_etcd.cli.wording import Words, spelled, text_of
-from replace_etcd.models.account import Account, account_of, account_of_failure
+from replace_etcd.models.account import Account, account_of_failure
 from replace_etcd.models.advice import Line
 from replace_etcd.models.advice_text import printable
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.internal import without_internal_fields
 from replace_etcd.models.remedy import Remedy
-from replace_etcd.models.situation import Situation
 
 _MENTIONED_COMMAND = re.compile(r"`(?:kubectl|flux|replace-etcd|temporal|etcd[cu]tl) [^`]*`")
 _GLUE = "\0"
@@ -66,12 +64,6 @@ def print_lines(console: Console, lines: Iterable[Line], style: str = "", *, ind
                 print_line(console, indent + row, style)
         else:
             print_line(console, [f"{indent}  ", line])
-
-
-def print_situation(console: Console, told: Situation, label: Text) -> None:
-    """Print how etcd is, then `label` with what has happened, then what is left to do."""
-    print_lines(console, [told.writes, told.state_at(datetime.now(UTC))], "bold")
-    print_account(console, account_of(told), label)
 
 
 def print_account(console: Console, account: Account, label: Text) -> None:

@@ -11,10 +11,8 @@ from temporalio.exceptions import ApplicationError
 from temporalio.worker import UnsandboxedWorkflowRunner, Worker
 
 from lab.temporal_server import TemporalServer
-from replace_etcd.models.janitor import JanitorAction, Restored, RestoreResult
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.record import Record
-from replace_etcd.models.result import Outcome
 from replace_etcd.temporal.service import TemporalRuns, cluster_id
 from tests.support.temporal.servers import running
 
@@ -62,31 +60,6 @@ class WaitingNode:
     async def run(self) -> None:
         """Start one child workflow, and wait for it."""
         await workflow.execute_child_workflow(Waiting.run, id=ID)
-
-
-@workflow.defn
-class Restoring:
-    """A stand-in for the janitor: it runs until a signal names the run whose record it has taken over."""
-
-    def __init__(self) -> None:
-        self._run_id = ""
-
-    @workflow.signal
-    async def end(self, run_id: str) -> None:
-        """Complete the workflow."""
-        self._run_id = run_id
-
-    @workflow.run
-    async def run(self) -> RestoreResult:
-        """Wait for the signal."""
-        await workflow.wait_condition(lambda: bool(self._run_id))
-        record = Restored(
-            user_cluster="user-cluster-1",
-            verdict=JanitorAction.INTERRUPTED,
-            run_id=self._run_id,
-            outcome=Outcome.INTERRUPTED,
-        )
-        return RestoreResult(records=[record])
 
 
 class Temporal:
@@ -145,7 +118,7 @@ async def temporal(server: TemporalServer, namespaces: Iterator[str]) -> AsyncIt
     async with Worker(
         client,
         task_queue=QUEUE,
-        workflows=[Waiting, WaitingNode, Restoring],
+        workflows=[Waiting, WaitingNode],
         workflow_runner=UnsandboxedWorkflowRunner(),
     ):
         yield Temporal(client, await cluster_id(client))

@@ -10,7 +10,6 @@ from temporalio.client import Client, WorkflowFailureError, WorkflowHandle
 from temporalio.exceptions import CancelledError
 
 from lab.temporal_server import running_temporal
-from replace_etcd.models.janitor import RestoreResult
 from replace_etcd.models.result import Outcome
 from replace_etcd.observation.namespace import state_of_owner
 from replace_etcd.settings import Settings
@@ -18,7 +17,7 @@ from replace_etcd.steps.toolbox import TemporalIdentity, Toolbox
 from replace_etcd.temporal.runs import Chain
 from replace_etcd.temporal.service import TemporalRuns, cluster_id
 from tests.support.temporal.resets import FIRST_TASK, reset_to
-from tests.temporal.client.conftest import QUEUE, Restoring, Temporal, Waiting, WaitingNode
+from tests.temporal.client.conftest import QUEUE, Temporal, Waiting, WaitingNode
 
 pytestmark = pytest.mark.tier("ci")
 
@@ -75,10 +74,9 @@ async def test_a_newer_run_of_the_same_id_takes_the_record_over_itself(temporal:
 async def test_end_is_returned_only_if_the_run_could_not_record_it(temporal: Temporal) -> None:
     run = await temporal.start()
     assert await temporal.runs.unrecorded_end(run.id, str(run.run_id)) is None
-    await run.terminate()
+    await run.terminate("by mistake")
     end = await temporal.runs.unrecorded_end(run.id, str(run.run_id))
-    assert end is not None
-    assert end.outcome is Outcome.INTERRUPTED
+    assert (end.outcome, end.reason) == (Outcome.INTERRUPTED, "terminated in Temporal: by mistake")
     for kind, outcome in (("InvalidInput", Outcome.REFUSED), ("RolledBack", None)):
         failed = await temporal.start()
         await failed.signal(Waiting.fail, kind)
@@ -112,27 +110,6 @@ async def test_requester_of_a_child_replacement_is_the_client_that_started_the_p
             pass
     assert found == temporal.client.identity
     await node.terminate()
-
-
-async def test_janitor_records_the_end_of_the_run_whose_record_it_takes_over(temporal: Temporal) -> None:
-    """While the janitor runs, that run is not known yet; a terminated janitor records nothing any more."""
-
-    async def restoring() -> WorkflowHandle[Restoring, RestoreResult]:
-        return await temporal.client.start_workflow(
-            Restoring.run, id="restore-etcd.user-cluster-1", task_queue=QUEUE
-        )
-
-    async def is_restored(run_id: str) -> bool:
-        return await temporal.runs.is_restored("user-cluster-1", run_id)
-
-    assert not await is_restored("one")
-    restoration = await restoring()
-    assert await is_restored("another")
-    await restoration.signal(Restoring.end, "one")
-    await asyncio.wait_for(restoration.result(), 120)
-    assert [await is_restored(name) for name in ("one", "another")] == [True, False]
-    await (await restoring()).terminate()
-    assert not await is_restored("another")
 
 
 async def test_state_of_a_run_that_is_not_found_is_unknown(temporal: Temporal) -> None:
@@ -188,7 +165,6 @@ async def test_state_is_unknown_while_the_server_is_down(tmp_path_factory: pytes
         run: Run = client.get_workflow_handle_for(Waiting.run, "replace-etcd.x", run_id=str(uuid.uuid4()))
     assert await temporal.runs.state_of(temporal.record(run)) is Chain.UNKNOWN
     assert await temporal.runs.unrecorded_end(run.id, str(run.run_id)) is None
-    assert await temporal.runs.is_restored("user-cluster-1", str(run.run_id))
 
 
 async def test_cancel_affects_only_the_named_run(temporal: Temporal) -> None:

@@ -1,5 +1,6 @@
 """The janitor's sweep records the end of runs that were terminated before they had written a record."""
 
+import asyncio
 from collections.abc import Sequence
 from datetime import UTC, datetime
 from pathlib import Path
@@ -29,21 +30,20 @@ def tools_of(audit: AuditLog | None, *terminated: str) -> Toolbox:
     runs = ScriptedRuns()
     runs.ends = dict.fromkeys(terminated, TERMINATED)
     runs.ends["not accepted"] = UnrecordedEnd(Outcome.REFUSED, "no worker takes its input: replica: unknown")
-    runs.restored = {"restored"}
     return Toolbox(None, SETTINGS, IDENTITY, runs, audit)  # type: ignore[arg-type]
 
 
 async def test_end_is_recorded_only_for_terminated_runs_without_one(tmp_path: Path) -> None:
     url = f"sqlite:///{tmp_path / 'audit.db'}"
     keeper = AuditKeeper(url)
-    for name in ("terminated", "running", "recorded", "restored", "not accepted"):
+    for name in ("terminated", "running", "not accepted"):
         await keeper.append(Run(name, incident="INC-7").whole()[:2])
     await keeper.append(Run("ended").whole())
     just_now = Run("just now", began=datetime.now(UTC))
     await keeper.append(just_now.whole()[:1])
     for _ in range(2):  # each sweep
-        tools = tools_of(keeper, "terminated", "ended", "just now", "recorded", "restored")
-        await complete_audit(tools.audit, tools.runs, {"recorded"})
+        tools = tools_of(keeper, "terminated", "ended", "just now")
+        await complete_audit(tools.audit, tools.runs)
     store = AuditStore.open(url)
     ends = {view.run_id: view.outcome for view in store.list().items}
     assert ends == {
@@ -51,8 +51,6 @@ async def test_end_is_recorded_only_for_terminated_runs_without_one(tmp_path: Pa
         "running": None,
         "ended": Outcome.REPLACED,
         "just now": None,
-        "recorded": None,
-        "restored": None,
         "not accepted": Outcome.REFUSED,
     }
     assert [event.kind for event in store.events_of("terminated")][-1] is EventKind.INTERRUPTED
@@ -71,6 +69,16 @@ class Broken:
 
     async def unfinished(self, before: datetime) -> Sequence[ReplacementView]:
         raise OSError("nobody answers")
+
+
+async def test_slow_store_is_named_in_the_log(monkeypatch, caplog) -> None:
+    class Slow:
+        async def unfinished(self, before):
+            await asyncio.Event().wait()
+
+    monkeypatch.setattr("replace_etcd.audit.completion.SECONDS_IF_URGENT", 0)
+    await complete_audit(Slow(), ScriptedRuns(), is_urgent=True)
+    assert "could not be completed: no answer within 0 s; the next sweep tries again" in caplog.text
 
 
 async def test_unreachable_store_fails_the_delivery_but_not_the_sweep() -> None:

@@ -82,7 +82,7 @@ def test_answers_are_imported_with_who_gave_them() -> None:
     ("kind", "attributes", "says"),
     [
         ("TERMINATED", {"workflowExecutionTerminatedEventAttributes": {"reason": "too slow"}}, "too slow"),
-        ("TIMED_OUT", {"workflowExecutionTimedOutEventAttributes": {}}, "the execution timeout"),
+        ("TIMED_OUT", {"workflowExecutionTimedOutEventAttributes": {}}, "execution timeout"),
     ],
 )
 def test_terminated_or_timed_out_run_is_imported_with_its_end(

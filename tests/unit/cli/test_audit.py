@@ -176,7 +176,7 @@ def append(url, run, *middle, outcome=Outcome.REPLACED, **request):
 def test_refused_plan_is_no_replacement(audit, url):
     append(url, Run("eeee5555"), outcome=Outcome.REFUSED, dry_run=True)
     append(url, Run("ffff6666"), outcome=Outcome.REFUSED)
-    assert audit("list").stdout.count("plan refused") == 1
+    assert audit("list", "--plans").stdout.count("plan refused") == 1
     assert json.loads(audit("year", "2026", "--json").stdout)["outcomes"]["refused"] == 1
     outcomes = json.loads(audit("year", "2026", "--plans", "--json").stdout)["outcomes"]
     assert (outcomes["refused"], outcomes["plan refused"]) == (1, 1)

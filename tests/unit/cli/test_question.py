@@ -13,7 +13,7 @@ from replace_etcd.models.result import Progress
 from replace_etcd.models.situation import Situation
 
 
-@pytest.mark.parametrize(("waiting_for", "hours"), [("resolve", 0), ("node", 0), ("approval", 5)])
+@pytest.mark.parametrize(("waiting_for", "hours"), [("resolve", 0), ("node", 0), ("approval", 0)])
 def test_health_has_its_time(waiting_for, hours):
     seen_at = datetime.now(UTC) - timedelta(hours=hours)
     progress = Progress(

@@ -169,8 +169,15 @@ async def test_the_status_of_a_lab_has_the_fields_that_it_had(capsys, monkeypatc
 def test_the_audit_is_exported_with_the_fields_that_it_had(stored, form, parse, tmp_path, monkeypatch):
     (tmp_path / "audit.db").write_bytes(stored["audit.db"])
     monkeypatch.setenv("REPLACE_ETCD_AUDIT", f"sqlite:///{tmp_path / 'audit.db'}")
-    exported = CliRunner().invoke(app, ["audit", "export", "--format", form])
+    exported = CliRunner().invoke(app, ["audit", "export", "--plans", "--format", form])
     assert exported.exit_code == 0, exported.output
     released = parse(without_withdrawn_advice(stored[f"export.{form}"]).decode())
     assert released
-    assert [*changes(released, parse(exported.stdout), form, values=True)] == []
+    for line in released:  # corrected since
+        if line.get("left", "").startswith("the run has not ended: no end recorded"):
+            del line["left"]
+        if line.get("replica") == "":  # a step may name the replica
+            del line["replica"]
+    run_ids = {line["run_id"] for line in released}  # of the plans, those releases exported only the refused
+    now = [line for line in parse(exported.stdout) if line["run_id"] in run_ids]
+    assert [*changes(released, now, form, values=True)] == []

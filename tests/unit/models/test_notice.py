@@ -45,6 +45,11 @@ def test_state_that_is_no_longer_current_has_its_time():
     assert "healthy (as of 2026-03-01 03:00 UTC)" in sentence(late)
 
 
+def test_declined_run_has_not_asked_etcd_again():
+    declined = RECOVERED.model_copy(update={"event": Outcome.DECLINED})
+    assert "healthy (as of 2026-03-01 03:00 UTC)" in sentence(declined)
+
+
 def test_notice_of_an_earlier_release_has_its_reason():
     old = RECOVERED.model_copy(update={"situation": None, "reason": "why", "action": "undo"})
     assert sentence(old) == "the undoing of the recovery of milvus: undone: why"

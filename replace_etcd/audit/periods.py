@@ -1,0 +1,96 @@
+"""Computes how long a run worked, and how long etcd lacked its member or a spare voter during the run. No I/O."""
+
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
+from datetime import datetime
+
+from replace_etcd.audit.unprotected import CHANGED_NOTHING, Span
+from replace_etcd.audit.views import ReplacementDetails
+from replace_etcd.models.audit import EventKind
+
+NO_ANSWERS = (EventKind.REJECTED, EventKind.ALERT)  # these events do not end a wait
+STOP_THE_POD = ("hold_failed_pod", "evict_failed_pod", "remove_member")
+
+
+@dataclass(frozen=True)
+class _Voters:
+    """etcd's voters from a moment on."""
+
+    since: datetime
+    listed: int
+    healthy: int
+
+
+def waits(details: ReplacementDetails, end: datetime) -> list[Span]:
+    """The periods in which the run waited for a person: from each question to the event that follows it."""
+    found = []
+    for number, event in enumerate(details.events):
+        if event.kind is EventKind.ASKED:
+            later = next(
+                (each.at for each in details.events[number + 1 :] if each.kind not in NO_ANSWERS), None
+            )
+            found.append(Span(event.at, later or end, later is None))
+    return found
+
+
+def working_seconds(details: ReplacementDetails, end: datetime) -> float:
+    """The run's duration without its waits for a person."""
+    return max(0.0, (end - details.replacement.started_at).total_seconds() - seconds_of(waits(details, end)))
+
+
+def without_member(details: ReplacementDetails, end: datetime) -> list[Span] | None:
+    """The periods from a member's removal until its successor serves; None unless the run has begun a replacement."""
+    wanted = next((each.plan.target.voters for each in details.plans if each.plan.target), 0)
+    return _periods(details, end, lambda voters: voters.listed < wanted)
+
+
+def without_spare_voter(details: ReplacementDetails, end: datetime) -> list[Span] | None:
+    """The periods in which one more failure would have lost the quorum; None unless the run has begun a replacement."""
+    return _periods(details, end, lambda voters: voters.healthy <= voters.listed // 2 + 1)
+
+
+def seconds_of(spans: Sequence[Span]) -> float:
+    """The length of all these periods. The clocks of a worker and of Temporal may differ."""
+    return sum(max(0.0, span.seconds) for span in spans)
+
+
+def _periods(
+    details: ReplacementDetails, end: datetime, applies: Callable[[_Voters], bool]
+) -> list[Span] | None:
+    states = [*_voters_over_time(details)]
+    spans = list[Span]()
+    for voters in states:
+        is_open = bool(spans) and spans[-1].is_open
+        if applies(voters) and not is_open:
+            spans.append(Span(voters.since, end, is_open=True))
+        elif is_open and not applies(voters):
+            spans[-1] = Span(spans[-1].begin, voters.since, is_open=False)
+    return spans if states else None
+
+
+def _voters_over_time(details: ReplacementDetails) -> Iterator[_Voters]:
+    """Follow the first plan's voters through the steps. A new member counts once a step has seen it serve."""
+    view = details.replacement
+    first = next((each.plan for each in details.plans if each.plan.target), None)
+    if first is None or (target := first.target) is None or view.dry_run or view.outcome in CHANGED_NOTHING:
+        return
+    survivors = len(target.survivors)
+    is_serving = (
+        target.moves_on_request and not target.is_removed and not (first.diagnosis and first.diagnosis.failed)
+    )
+    others = sum(bool(each.member_id) for each in target.other_members)
+    voters = _Voters(view.started_at, survivors + others + (not target.is_removed), survivors + is_serving)
+    yield voters
+    for step in (each for each in details.steps if not each.error):
+        listed, healthy = voters.listed, voters.healthy
+        if step.name in STOP_THE_POD and is_serving:
+            is_serving, healthy = False, healthy - 1
+        if step.name == "remove_member":
+            listed = max(listed - 1, healthy)
+        elif step.name == "remove_other_members":
+            listed = healthy
+        elif step.name == "wait_for_voter" and healthy < target.voters:
+            healthy += 1
+            listed = max(listed, healthy)
+        voters = _Voters(step.finished_at, listed, healthy)
+        yield voters
