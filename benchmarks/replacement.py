@@ -34,7 +34,7 @@ async def damaged(backend: RealNodesBackend) -> Any:
 
 async def replaced(backend: RealNodesBackend, size: str, *words: str, **how: Any) -> Run:
     """With data, the goal is the third voter; without, it is that voter in its own Ready pod."""
-    await eventually(lambda: _are_healthy(backend), "three healthy members")
+    await until_healthy(backend)
     old_member = await backend.member_id()
     for survivor in SURVIVORS:
         await backend.on_volume("rm -f saved.db", survivor)
@@ -65,8 +65,13 @@ async def replaced(backend: RealNodesBackend, size: str, *words: str, **how: Any
     return replace(run, writes=traffic.write_seconds, lost_leases=lost_leases)
 
 
-async def _are_healthy(backend: RealNodesBackend) -> bool:
-    return sum(member.healthy for member in (await backend.lab.status()).members) == len(REPLICAS)
+async def until_healthy(backend: RealNodesBackend) -> None:
+    """Wait until every member is healthy."""
+
+    async def are_healthy() -> bool:
+        return sum(member.healthy for member in (await backend.lab.status()).members) == len(REPLICAS)
+
+    await eventually(are_healthy, "three healthy members")
 
 
 async def _compare(runs: int, size: str, *, with_link: bool) -> Comparison:

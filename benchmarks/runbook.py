@@ -19,7 +19,7 @@ import httpx
 
 from benchmarks.command import Run, steps_until, timing_of
 from benchmarks.models import Way, machine, save
-from benchmarks.replacement import SURVIVORS, damaged
+from benchmarks.replacement import SURVIVORS, damaged, until_healthy
 from benchmarks.say import say
 from lab.binaries import control_plane_folder
 from lab.fixture.names import NAMESPACE, node_of
@@ -169,14 +169,15 @@ async def _judged(team: Team, way: str) -> Run:
     await damaged(backend)
     await backend.lab.start_traffic(through=SURVIVORS)
     run = await WAYS[way](team)
+    if way not in ROLLBACKS:
+        await until_healthy(backend)  # the script ends when the last restarted pod is Ready
+        if await backend.member_id() == old_member:
+            sys.exit(f"member {old_member} is not replaced")
     await backend.lab.stop_traffic()
     report = await backend.lab.report()
     as_before(report)
     if way != "script":  # its rollouts restart healthy members
         nothing_lost(report)
-    healthy = {member.id for member in report.members if member.healthy and not member.learner}
-    if way not in ROLLBACKS and len(healthy - {old_member}) <= len(SURVIVORS):
-        sys.exit(f"the member is not replaced: {report.members}")
     steps = ", ".join(f"{name} {seconds:.1f}" for name, seconds in run.steps.items())
     say(
         f"{way}: {run.seconds:.1f} s; restarts of healthy members: {report.judgement.survivor_restarts}; {steps}"
