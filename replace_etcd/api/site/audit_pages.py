@@ -4,7 +4,7 @@ import io
 from calendar import month_abbr
 from datetime import UTC, datetime
 from http import HTTPStatus
-from typing import Annotated, Literal
+from typing import Annotated, Any, Literal
 from urllib.parse import quote
 
 from fastapi import APIRouter, Request
@@ -47,7 +47,7 @@ async def list_page(request: Request, services: InjectedServices, _caller: Reade
         name: text for name in PageQuery.model_fields if (text := request.query_params.get(name, "").strip())
     }
     given = {name: text for name, text in typed.items() if name in Filters.model_fields}
-    form = {"given": given, "admin_clusters": services.task_queues, "outcomes": Outcome}
+    form: dict[str, Any] = {"given": given, "admin_clusters": services.task_queues, "outcomes": Outcome}
     try:
         query = validated(PageQuery, **typed)
         filters = query.filters

@@ -117,7 +117,10 @@ async def test_error_keeps_the_form(ann, path, wrong):
 async def test_calendar_keeps_the_filter(ann):
     year = await ann.open("/replacements?year=2026&incident=INC-2")
     assert year.links["1"] == "/replacements?incident=INC-2&since=2026-01-31&until=2026-01-31"
-    assert runs_on(await ann.open(year.links["1"])) == {"last"}
+    day = await ann.open(year.links["1"])
+    assert runs_on(day) == {"last"}
+    assert "Filter: incident INC-2 1 in total" in year.text
+    assert "Filter: incident INC-2, since 2026-01-31, until 2026-01-31" in day.text
 
 
 async def test_run_without_an_end_is_listed_as_running(ann, script):
