@@ -7,6 +7,7 @@ from temporalio.worker import UnsandboxedWorkflowRunner, Worker
 
 from activities.audit_log import AuditActivities
 from replace_etcd.models.steps import PreflightResult
+from replace_etcd.runtime.logs import StepLogs
 from replace_etcd.settings import Settings
 from replace_etcd.steps.toolbox import TemporalIdentity, Toolbox
 from replace_etcd.temporal.described_runs import TemporalRuns
@@ -63,6 +64,7 @@ async def team(client, api, script):
             workflows=[ReplaceEtcdReplica, ReplaceFailedReplicas, RecoverEtcd, DeliverAudit],
             activities=activities,
             workflow_runner=UnsandboxedWorkflowRunner(),
+            interceptors=[StepLogs()],
         ),
         Worker(client, task_queue=waits_of(script.queue), activities=activities),
     ):

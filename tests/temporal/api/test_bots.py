@@ -3,37 +3,30 @@
 import asyncio
 import json
 import re
-from contextlib import asynccontextmanager
 
 import pytest
 
 from replace_etcd.api import state
 from replace_etcd.models.etcd_diagnosis import Cure, EtcdDiagnosis
 from replace_etcd.models.steps import PreflightResult
-from replace_etcd.runtime.logs import StepLogs
-from tests.support.clients import terminal
 from tests.support.clients.api import standing
 from tests.support.scripted.script import PLAN
+from tests.temporal.api.team import team
 from tests.unit.runtime.test_logs import lines
 
-__all__ = ["lines"]
+__all__ = ["lines", "team"]
 
 pytestmark = pytest.mark.tier("ci")
 
 
 @pytest.fixture
-def waiting(client, api, script, user_cluster):
-    """Starts a run, and yields its address and state once it waits for approval."""
+def waiting(team, api, user_cluster):
+    """Starts a run, and returns its address and state once it waits for approval."""
 
-    @asynccontextmanager
     async def start(**body):
-        async with terminal.working(client, script, interceptors=[StepLogs()]):
-            body |= {"user_cluster": user_cluster, "require_approval": True}
-            started = await api.post("/v1/replacements", body)
-            yield (
-                started.headers["location"],
-                await standing(api, started.json()["id"], waiting_for="approval"),
-            )
+        body |= {"user_cluster": user_cluster, "require_approval": True}
+        started = await api.post("/v1/replacements", body)
+        return started.headers["location"], await standing(api, started.json()["id"], waiting_for="approval")
 
     return start
 
@@ -55,7 +48,8 @@ def polled(monkeypatch):
 
 async def test_wait_ends_with_the_next_change(api, script, waiting, polled):
     script.block("drain_node")
-    async with waiting() as (url, asked), asyncio.timeout(50):
+    url, asked = await waiting()
+    async with asyncio.timeout(50):
         unchanged = await api.get(f"{url}?wait=0.2&after={asked['version']}")
         assert unchanged.json()["version"] == asked["version"]
         polled.clear()
@@ -78,7 +72,8 @@ async def test_wait_ends_with_the_next_change(api, script, waiting, polled):
 
 async def test_wait_outlasts_the_time_limit_of_requests_and_ends_with_the_server(apis, waiting, polled):
     api = apis.one(request_seconds=3)
-    async with waiting() as (url, asked), asyncio.timeout(50):
+    url, asked = await waiting()
+    async with asyncio.timeout(50):
         assert (await api.get(f"{url}?wait=3.1")).json()["version"] == asked["version"]
         polled.clear()
         pending = asyncio.create_task(api.get(f"{url}?wait=60"))
@@ -96,16 +91,16 @@ async def test_wait_beyond_the_limit_is_refused(api, wait):
 async def test_waiting_run_has_its_diagnosis(script, waiting):
     diagnosis = EtcdDiagnosis(cure=Cure.REPLACE, summary="kube-etcd-1 crashes")
     script.answers["preflight"] = PreflightResult(plan=PLAN.model_copy(update={"diagnosis": diagnosis}))
-    async with waiting() as (_, asked):
-        assert asked["diagnosis"]["summary"] == diagnosis.summary
+    _, asked = await waiting()
+    assert asked["diagnosis"]["summary"] == diagnosis.summary
 
 
 async def test_stated_names_are_kept_and_logged_beside_the_tokens(api, waiting, lines, user_cluster):
-    async with waiting(requested_by="Rita", incident="INC-77") as (url, asked):
-        assert (await api.post("/v1/replacements", {"user_cluster": user_cluster})).status_code == 409
-        assert (await api.post(f"{url}/approve", {"approver": "Alice"})).status_code == 403
-        approved = (await api.post(f"{url}/approve", {"approver": "Alice"}, "bob")).json()
-        ended = await standing(api, asked["id"], running=False)
+    url, asked = await waiting(requested_by="Rita", incident="INC-77")
+    assert (await api.post("/v1/replacements", {"user_cluster": user_cluster})).status_code == 409
+    assert (await api.post(f"{url}/approve", {"approver": "Alice"})).status_code == 403
+    approved = (await api.post(f"{url}/approve", {"approver": "Alice"}, "bob")).json()
+    ended = await standing(api, asked["id"], running=False)
     assert (approved["by"], approved["stated_name"]) == ("bob", "Alice")
     names = [ended[each] for each in ("requested_by", "stated_requester", "approved_by", "stated_approver")]
     assert names == ["ann", "Rita", "bob", "Alice"]
@@ -132,10 +127,11 @@ async def test_stated_names_are_kept_and_logged_beside_the_tokens(api, waiting, 
     assert {"preflight", "remove_member"} <= {line["activity"] for line in steps}
 
 
-async def test_stated_name_of_an_abort_is_kept(api, waiting):
-    async with waiting() as (url, asked):
-        await api.post(f"{url}/abort", {"by": "Alice"}, "bob")
-        await standing(api, asked["id"], running=False)
+async def test_stated_name_of_an_abort_is_kept(client, api, script, waiting):
+    url, asked = await waiting()
+    script.requests_cancellation_of = client.get_workflow_handle(asked["workflow_id"])
+    await api.post(f"{url}/abort", {"by": "Alice"}, "bob")
+    await standing(api, asked["id"], running=False)
     (aborted,) = [event.data for event in await api.audit(asked["id"]) if event.kind == "aborted"]
     assert (aborted["by"], aborted["verified"], aborted["stated_name"]) == ("bob", True, "Alice")
 
