@@ -69,7 +69,8 @@ class NotificationActivities(Activities):
         )
         typed = [choice for choice in notice.choices if choice in kind.answers and choice not in needs_token]
         answers = [str(command(choice, notice.run_id, kind)) for choice in typed]
-        link = f"{pages}/replacements/{quote(notice.run_id, safe='')}" if pages else ""
+        has_page = pages and not notice.is_of_drill
+        link = f"{pages}/replacements/{quote(notice.run_id, safe='')}" if has_page else ""
         show = str(ours("status", notice.run_id))
         admin_cluster = self._tools.settings.admin_cluster  # the workflow cannot read settings
         option = f" --admin-cluster {admin_cluster}" if admin_cluster else ""

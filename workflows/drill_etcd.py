@@ -8,6 +8,7 @@ from typing import Any
 from temporalio import workflow
 from temporalio.exceptions import ActivityError, ApplicationError, is_cancelled_exception
 
+from workflows.drill_report import DrillReport
 from workflows.engine.activities import start
 from workflows.engine.answers import accept
 from workflows.engine.errors import failure_of
@@ -32,7 +33,13 @@ class DrillEtcd:
         """Run the workflow; `submitted` is the JSON of a `DrillRequest`. The workflow fails unless the drill passes."""
         state_format()
         request = accept(DrillRequest, submitted)
-        result = _result_of(request, await _drill(request))
+        report = DrillReport(request)
+        try:
+            result = _result_of(request, await _drill(request))
+        except ActivityError:  # only a cancellation
+            await report.end(_result_of(request, Drilled(interruption="somebody has cancelled it")))
+            raise
+        await report.end(result)
         untried = [Check.warn(drill.NOT_TRIED, each) for each in result.not_tried]
         show_page(f"**{result.outcome.value}**\n\n{checks_table([*result.obstacles, *untried])}")
         if result.outcome is not DrillOutcome.PASSED:

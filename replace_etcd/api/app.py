@@ -12,6 +12,7 @@ from starlette.responses import JSONResponse, Response
 from replace_etcd.api import (
     alertmanager,
     codec_routes,
+    drill_routes,
     etcd_cluster_routes,
     pagerduty,
     probes,
@@ -40,6 +41,7 @@ WEBHOOK_SCHEMAS = models_json_schema(
 ROUTERS = (
     replacement_routes.router,
     replacement_routes.recoveries,
+    drill_routes.router,
     *(routes.router for routes in (etcd_cluster_routes, alertmanager, pagerduty, codec_routes, probes)),
 )
 """The routes for programs. Unlike the web pages, they are in the OpenAPI description and in the manual."""

@@ -32,12 +32,7 @@ SHOW_SECONDS = 10.0
 
 async def list_page(services: Services, filters: Filters, limit: int, cursor: str | None) -> Page:
     """One page of the list of replacements, by default of all admin clusters."""
-    try:
-        return await filtered(
-            services, filters, lambda store: store.list(filters, limit=limit, cursor=cursor)
-        )
-    except BadCursor as error:
-        raise Problem(422, "bad-cursor", str(error)) from None
+    return await filtered(services, filters, lambda store: store.list(filters, limit=limit, cursor=cursor))
 
 
 async def filtered(services: Services, filters: Filters, question: Callable[[AuditStore], T]) -> T:
@@ -45,7 +40,10 @@ async def filtered(services: Services, filters: Filters, question: Callable[[Aud
     if filters.admin_cluster:
         # Called only to raise a 422 for an unknown name.
         services.of(filters.admin_cluster)
-    return await services.ask(question)
+    try:
+        return await services.ask(question)
+    except BadCursor as error:
+        raise Problem(422, "bad-cursor", str(error)) from None
 
 
 def is_user_cluster(name: str) -> bool:

@@ -13,7 +13,7 @@ from replace_etcd.api.answer_routes import AnswerResponse, ApprovalBody, NodeDow
 from replace_etcd.api.authentication import BEARER_TOKEN, Approver, Caller, Operator, Reader, Starter
 from replace_etcd.api.problems import documented
 from replace_etcd.api.services import InjectedServices, Services
-from replace_etcd.api.state import ReplacementState, next_state
+from replace_etcd.api.state import ReplacementState, extend_for_wait, next_state
 from replace_etcd.audit.summary import SummarisedDetails, with_summary
 from replace_etcd.audit.views import Filters, Page
 from replace_etcd.models import BUILT_AT_ONCE, Input, Message
@@ -254,13 +254,7 @@ async def get_replacement(
 
     With `wait`, the response comes as soon as the `version` of the state has changed, or the run has ended.
     """
-
-    async def is_over() -> bool:
-        return request.app.state.is_stopping() or await request.is_disconnected()
-
-    limit = request.state.time_limit
-    limit.reschedule(limit.when() + wait)
-    return await next_state(services, id, after, wait, is_over)
+    return await next_state(services, id, after, wait, extend_for_wait(request, wait))
 
 
 @router.get("/{id}/audit", summary="Show the audit of a replacement", responses=documented(404))

@@ -70,9 +70,9 @@ class Services:
         except AuditUnavailable as error:
             structlog.get_logger().warning(warning, reason=str(error), **about)
 
-    def location(self, run_id: str) -> str:
-        """The URL of a replacement."""
-        return f"{self.settings.public_url.rstrip('/')}/v1/replacements/{run_id}"
+    def location(self, run_id: str, collection: str = "replacements") -> str:
+        """The URL of a run."""
+        return f"{self.settings.public_url.rstrip('/')}/v1/{collection}/{run_id}"
 
 
 def services(request: Request) -> Services:

@@ -6,6 +6,7 @@ import time
 from collections.abc import Awaitable, Callable
 from datetime import datetime
 
+from fastapi import Request
 from pydantic import Field, computed_field
 
 from replace_etcd.api import lookup
@@ -78,6 +79,17 @@ class ReplacementState(Message):
         """Changes with the phase, with each question, with `worker`, and at the end; not with each step."""
         parts = (self.id, self.running, self.worker, self.phase, self.waiting_for, self.deadline)
         return hashlib.sha256(" ".join(map(str, parts)).encode()).hexdigest()[:16]
+
+
+def extend_for_wait(request: Request, seconds: float) -> Callable[[], Awaitable[bool]]:
+    """Extend the request's time limit, and return a function that says whether to stop waiting early."""
+
+    async def is_over() -> bool:
+        return request.app.state.is_stopping() or await request.is_disconnected()
+
+    limit = request.state.time_limit
+    limit.reschedule(limit.when() + seconds)
+    return is_over
 
 
 async def next_state(

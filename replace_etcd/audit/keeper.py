@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime
 from typing import TYPE_CHECKING, Self, TypeVar
 
@@ -63,6 +63,10 @@ class AuditKeeper:
     async def unfinished(self, before: datetime) -> Sequence[ReplacementView]:
         """The runs without a recorded end whose last event is older than `before`."""
         return await self.ask(lambda store: store.unfinished(before))
+
+    async def passed_drills(self) -> Mapping[str, datetime]:
+        """When a drill has last passed in each user cluster of the worker's admin cluster."""
+        return await self.ask(lambda store: store.passed_drills(self._admin_cluster))
 
     async def receipt(self, key: str) -> Receipt | None:
         """The receipt of an answer; None if the API has left none."""

@@ -1,8 +1,8 @@
-"""Finds and lists replacements in the database."""
+"""Finds and lists runs in the database. A query finds either drills or the other runs, never both."""
 
 import base64
 import json
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import datetime
@@ -20,7 +20,9 @@ from sqlalchemy import (
     tuple_,
 )
 
+from replace_etcd.audit import drill_views
 from replace_etcd.audit.chain import Row
+from replace_etcd.audit.drill_views import DrillDetails, DrillPage
 from replace_etcd.audit.events import ADMIN_CLUSTER, events_in, rows_of_runs, text_of
 from replace_etcd.audit.schema import FIRST, OF_PEOPLE, AuditDatabase, events
 from replace_etcd.audit.verification import problems_of_runs
@@ -35,6 +37,7 @@ from replace_etcd.audit.views import (
 )
 from replace_etcd.models import changed
 from replace_etcd.models.audit import EventKind
+from replace_etcd.models.drill import DrillOutcome
 from replace_etcd.models.result import Outcome
 from replace_etcd.models.steps import LONG_AGO
 
@@ -45,6 +48,7 @@ AT_ONCE = 100
 LARGE = (EventKind.STEP, EventKind.PLANNED)
 first = events.alias("first")
 """The first event of each run."""
+IS_DRILL = first.c.key.endswith(drill_views.KEY_SUFFIX)
 
 
 class BadCursor(ValueError):
@@ -72,6 +76,16 @@ class StoredRun:
     def details(self) -> ReplacementDetails:
         """All about the run."""
         return ReplacementDetails(replacement=self.view) if self.problem else details_of(events_in(self.rows))
+
+    @property
+    def is_drill(self) -> bool:
+        """Whether the run is a drill."""
+        return self.rows[0].key.endswith(drill_views.KEY_SUFFIX)
+
+    @property
+    def drill(self) -> DrillDetails:
+        """All about a drill."""
+        return drill_views.drill_details_of(self.view, [] if self.problem else events_in(self.rows))
 
     def _altered(self) -> ReplacementView:
         row, began = self.rows[0], LONG_AGO
@@ -139,9 +153,39 @@ class Queries(AuditDatabase):
         has_prefix = first.c.run_id.istartswith(prefix, autoescape=True)
         return self._newest_ids(MOST_MATCHES, has_prefix, *conditions) if prefix else []
 
+    def drills(self, filters: Filters, *, limit: int = 50, cursor: str | None = None) -> DrillPage:
+        """A page of drills, the newest first; raises `BadCursor`."""
+        with self._read() as connection:
+            run_ids, cursor = _page(
+                connection, changed(filters, drills=True), min(limit, LARGEST_PAGE), cursor
+            )
+            runs = stored_runs(connection, run_ids)
+        return DrillPage(items=[run.drill for run in runs], next_cursor=cursor)
+
+    def drills_named(self, name: str) -> Sequence[str]:
+        """The id of the newest drill with this workflow id, else the ids of the newest drills that begin with it."""
+        has_prefix = first.c.run_id.istartswith(name, autoescape=True)
+        named = self._newest_ids(1, first.c.workflow_id == name, drills=True)
+        return named or self._newest_ids(MOST_MATCHES, has_prefix, drills=True) if name else []
+
+    def passed_drills(self, admin_cluster: str) -> Mapping[str, datetime]:
+        """When a drill has last passed in each user cluster of this admin cluster, which may have no name."""
+        has_passed = f'"{drill_views.OUTCOME}":"{DrillOutcome.PASSED}"'
+        query = (
+            select(events.c.user_cluster, func.max(events.c.at))
+            .join(first, first.c.run_id == events.c.run_id)
+            .where(first.c.number == FIRST, IS_DRILL, _is_of(admin_cluster))
+            .where(events.c.body.contains(has_passed, autoescape=True))
+            .group_by(events.c.user_cluster)
+        )
+        with self._read() as connection:
+            return {name: datetime.fromisoformat(at) for name, at in connection.execute(query)}
+
     def unfinished(self, before: datetime) -> Sequence[ReplacementView]:
         """The runs without a recorded end whose last event is older than `before`, the newest first."""
-        without_end = select(first.c.run_id).where(first.c.number == FIRST, _last_outcome().is_(None))
+        without_end = select(first.c.run_id).where(
+            first.c.number == FIRST, ~IS_DRILL, _last_outcome().is_(None)
+        )
         by_run = select(events.c.run_id).where(events.c.run_id.in_(without_end)).group_by(events.c.run_id)
         latest = func.max(events.c.at)
         query = by_run.having(latest < text_of(before)).order_by(latest.desc()).limit(LARGEST_PAGE)
@@ -152,16 +196,17 @@ class Queries(AuditDatabase):
     def _newest_with_id(self, workflow_id: str) -> str | None:
         return next(iter(self._newest_ids(1, first.c.workflow_id == workflow_id)), None)
 
-    def _newest_ids(self, most: int, *conditions: ColumnElement[bool]) -> Sequence[str]:
+    def _newest_ids(self, most: int, *conditions: ColumnElement[bool], drills: bool = False) -> Sequence[str]:
+        query = _newest_first(*conditions, drills=drills).limit(most)
         with self._read() as connection:
-            return [row.run_id for row in connection.execute(_newest_first(*conditions).limit(most))]
+            return [row.run_id for row in connection.execute(query)]
 
 
 def _page(
     connection: Connection, filters: Filters, limit: int, cursor: str | None
 ) -> tuple[Sequence[str], str | None]:
     """The ids of the runs of one page, and the cursor of the next page."""
-    query = _newest_first(*_conditions(filters))
+    query = _newest_first(*_conditions(filters), drills=filters.drills)
     if cursor is not None:
         query = query.where(tuple_(first.c.at, first.c.run_id) < tuple_(*_position(connection, cursor)))
     found = connection.execute(query.limit(limit + 1)).all()
@@ -169,16 +214,16 @@ def _page(
     return [row.run_id for row in found[:limit]], _cursor(last.at, last.run_id) if last else None
 
 
-def _newest_first(*conditions: ColumnElement[bool]) -> Select[tuple[str, str]]:
+def _newest_first(*conditions: ColumnElement[bool], drills: bool) -> Select[tuple[str, str]]:
     """The runs that match, each with the time of its first event."""
     matching = select(first.c.run_id, first.c.at).where(first.c.number == FIRST, *conditions)
+    matching = matching.where(IS_DRILL if drills else ~IS_DRILL)
     return matching.order_by(first.c.at.desc(), first.c.run_id.desc())
 
 
 def _conditions(filters: Filters) -> Iterator[ColumnElement[bool]]:
     if filters.admin_cluster:
-        beginning = f'{{"{ADMIN_CLUSTER}":"{filters.admin_cluster}"'  # the body's keys are sorted
-        yield first.c.body.startswith(beginning, autoescape=True)
+        yield _is_of(filters.admin_cluster)
     if filters.user_cluster:
         namespace, _, stateful_set = filters.user_cluster.partition("/")
         yield func.coalesce(first.c.user_cluster, _user_cluster()) == namespace
@@ -198,6 +243,14 @@ def _conditions(filters: Filters) -> Iterator[ColumnElement[bool]]:
         yield _last_outcome() == filters.outcome.value
     if not filters.plans and filters.outcome is not Outcome.PLANNED:
         yield ~_is_plan()
+
+
+def _is_of(admin_cluster: str) -> ColumnElement[bool]:
+    """The SQL condition that a run belongs to this admin cluster; without a name, to the one that has no name."""
+    beginning = f'{{"{ADMIN_CLUSTER}":"'  # the body's keys are sorted
+    if not admin_cluster:
+        return ~first.c.body.startswith(beginning, autoescape=True)
+    return first.c.body.startswith(f'{beginning}{admin_cluster}"', autoescape=True)
 
 
 def _names_other_than(stateful_set: str) -> ColumnElement[bool]:

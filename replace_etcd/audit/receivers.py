@@ -17,14 +17,14 @@ from typing import Any, Self
 import aiohttp
 
 from replace_etcd.audit.log import DeliveryResult
-from replace_etcd.models import kinds
+from replace_etcd.models import drill, kinds
 from replace_etcd.models.internal import without_internal_fields
-from replace_etcd.models.notice import Notice, WaitReason, paragraphs, sentence
+from replace_etcd.models.notice import DrillEvent, Notice, NoticeEvent, WaitReason, paragraphs, sentence
 from replace_etcd.models.result import Outcome
 from replace_etcd.runtime.sessions import create_session, proxy_for
 from replace_etcd.runtime.tls import client_context
 from replace_etcd.settings import Settings
-from replace_etcd.temporal.admin_clusters import usual_id
+from replace_etcd.temporal.admin_clusters import prefix_of, usual_id
 
 Headers = dict[str, str]
 SIGNATURE = "Replace-Etcd-Signature"
@@ -37,12 +37,13 @@ SEVERITIES = {
     Outcome.INTERRUPTED: "critical",
     Outcome.ROLLED_BACK: "error",
     Outcome.REFUSED: "warning",
+    DrillEvent.FAILED: "warning",
 }
 OWN_ALERT = (WaitReason.HELD, Outcome.ROLLED_BACK, Outcome.LEFT_INCOMPLETE, Outcome.INTERRUPTED)
 """Each of these events has its own dedup key, because PagerDuty does not page again for an acknowledged alert."""
 FINAL_STATUSES = (400, 404, 405, 410, 413, 415, 422)
 PLAN_SEVERITY = "warning"
-PLAN_ALERTS: dict[WaitReason | Outcome, str] = {Outcome.PLANNED: "planned", Outcome.REFUSED: "plan_refused"}
+PLAN_ALERTS: dict[NoticeEvent, str] = {Outcome.PLANNED: "planned", Outcome.REFUSED: "plan_refused"}
 
 
 @dataclass(frozen=True)
@@ -54,6 +55,8 @@ class Receiver:
     write: Callable[[Notice], tuple[bytes, Headers]]
     write_more: Callable[[Notice], list[tuple[bytes, Headers]]] = lambda _: []
     """Further requests for the same notice."""
+    keeps_alerts: bool = False
+    """Whether an alert stays open until a notice resolves it. Only such a receiver hears of a drill that has passed."""
 
 
 class Receivers:
@@ -86,6 +89,7 @@ class Receivers:
                     lambda notice: [
                         _json(event) for event in _further_resolutions(notice, routing_key, named)
                     ],
+                    keeps_alerts=True,
                 )
             )
         return cls(found, seconds=settings.notify_seconds) if found else None
@@ -93,6 +97,8 @@ class Receivers:
     async def send(self, notice: Notice, *, but: Collection[str]) -> DeliveryResult:
         """Send the notice concurrently to all receivers except those named in `but`."""
         receivers = [receiver for receiver in self._receivers if receiver.name not in but]
+        if notice.event is DrillEvent.PASSED:
+            receivers = [receiver for receiver in receivers if receiver.keeps_alerts]
         problems = await asyncio.gather(
             *(_deliver(each, notice, self._seconds, self._tls) for each in receivers)
         )
@@ -162,7 +168,9 @@ def _with_statements_apart(notice: Notice) -> Notice:
 
 def pagerduty(notice: Notice, routing_key: str, admin_cluster: str = "") -> dict[str, Any]:
     """An event of PagerDuty's Events API v2: it triggers an alert, or resolves one after a good outcome."""
-    if notice.dry_run:
+    if notice.is_of_drill:
+        key = _drill_key(notice, admin_cluster)
+    elif notice.dry_run:
         key = _plan_keys(notice, admin_cluster)[notice.event]
     else:
         key = _dedup_key(_usual_id(notice, admin_cluster), notice.event)
@@ -183,8 +191,14 @@ def pagerduty(notice: Notice, routing_key: str, admin_cluster: str = "") -> dict
     return dedup | {"event_action": "trigger", "client": "replace-etcd", "payload": payload} | links
 
 
-def _dedup_key(workflow_id: str, event: WaitReason | Outcome) -> str:
+def _dedup_key(workflow_id: str, event: NoticeEvent) -> str:
     return f"replace-etcd/{workflow_id}" + (f"/{event.value}" if event in OWN_ALERT else "")
+
+
+def _drill_key(notice: Notice, admin_cluster: str) -> str:
+    """Return a key that the next drill of the same members has, too. A drill of other members resolves nothing."""
+    drilled = f"{prefix_of(drill.ID_PREFIX, admin_cluster)}{notice.user_cluster}"
+    return "/".join(filter(None, ["replace-etcd", drilled, notice.replica or notice.stateful_set]))
 
 
 def _usual_id(notice: Notice, admin_cluster: str) -> str:
@@ -194,7 +208,7 @@ def _usual_id(notice: Notice, admin_cluster: str) -> str:
     return usual_id(kinds.of_action(notice.action), notice.user_cluster, admin_cluster)
 
 
-def _plan_keys(notice: Notice, admin_cluster: str) -> dict[WaitReason | Outcome, str]:
+def _plan_keys(notice: Notice, admin_cluster: str) -> dict[NoticeEvent, str]:
     """Return the dedup keys of a plan's alerts. They have the replacement's id, so that its end can resolve them."""
     replacement = usual_id(kinds.REPLACEMENT, notice.user_cluster, admin_cluster)
     return {event: f"replace-etcd/{replacement}/{name}" for event, name in PLAN_ALERTS.items()}
@@ -202,7 +216,7 @@ def _plan_keys(notice: Notice, admin_cluster: str) -> dict[WaitReason | Outcome,
 
 def _further_resolutions(notice: Notice, routing_key: str, admin_cluster: str) -> list[dict[str, Any]]:
     """After a good outcome, return events that resolve all other alerts of the etcd. PagerDuty ignores unknown keys."""
-    if not notice.has_ended_well:
+    if not notice.has_ended_well or notice.is_of_drill:
         return []
     usual = _usual_id(notice, admin_cluster)
     keys = [_dedup_key(usual, event) for event in OWN_ALERT]

@@ -6,6 +6,7 @@ from datetime import UTC, datetime
 from typing import Self
 
 from replace_etcd.audit import chain, events, queries, schema, sessions, verification
+from replace_etcd.audit.drill_views import DrillDetails
 from replace_etcd.audit.idempotency import KeyConflict, KeyEntry
 from replace_etcd.audit.queries import BadCursor
 from replace_etcd.audit.schema import AuditUnavailable, RunAltered
@@ -65,7 +66,17 @@ class AuditStore(queries.Queries, sessions.ListedSessions):
         self.append([event])
 
     def show(self, run_id: str) -> ReplacementDetails | None:
-        """The details of one run; None if the audit has no event of that run. Raises `RunAltered`."""
+        """The details of one run; None for a drill, or if the audit lacks that run. Raises `RunAltered`."""
+        run = self._intact(run_id)
+        return run.details if run and not run.is_drill else None
+
+    def drill(self, name: str) -> DrillDetails | None:
+        """The only drill whose run id begins with `name`, or that has this workflow id. Raises `RunAltered`."""
+        run_ids = self.drills_named(name)
+        run = self._intact(run_ids[0]) if len(run_ids) == 1 else None
+        return run.drill if run else None
+
+    def _intact(self, run_id: str) -> queries.StoredRun | None:
         with self._read() as connection:
             run = next(iter(queries.stored_runs(connection, [run_id])), None)
         if run and run.problem:
@@ -73,7 +84,7 @@ class AuditStore(queries.Queries, sessions.ListedSessions):
                 f"the audit of this run was altered, so it is not shown: {run.problem};"
                 " check all runs with `replace-etcd audit verify`"
             )
-        return run.details if run else None
+        return run
 
     def each_in_detail(self, filters: Filters) -> Iterator[ReplacementDetails]:
         """The details of every run that matches, the newest first. An altered run has only its line of the list."""

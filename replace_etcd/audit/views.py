@@ -47,6 +47,8 @@ class Filters(Input):
     since: datetime | None = None
     until: datetime | None = None
     plans: bool = False
+    drills: bool = False
+    """Drills in place of all other runs."""
 
 
 class ReplacementView(Message):

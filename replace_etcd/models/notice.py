@@ -25,7 +25,15 @@ class WaitReason(StrEnum):
     HELD = "held"
 
 
-PLAN_IN_WORDS: dict[WaitReason | Outcome, str] = {
+class DrillEvent(StrEnum):
+    """How a drill has ended."""
+
+    FAILED = "drill_failed"
+    PASSED = "drill_passed"
+
+
+NoticeEvent = WaitReason | Outcome | DrillEvent
+PLAN_IN_WORDS: dict[NoticeEvent, str] = {
     Outcome.PLANNED: "a replacement is planned, and a person has to start it",
     Outcome.REFUSED: "a replacement would be refused",
 }
@@ -38,11 +46,13 @@ class Notice(Message):
     """
 
     key: str
-    event: WaitReason | Outcome
+    event: NoticeEvent
     at: datetime
     workflow_id: str
     run_id: str
     user_cluster: str
+    stateful_set: IfSet[str] = ""
+    """Set only for a drill whose request names the StatefulSet."""
     replica: str | None = None
     incident: str | None = None
     requested_by: str | None = None
@@ -69,8 +79,13 @@ class Notice(Message):
 
     @property
     def has_ended_well(self) -> bool:
-        """Whether the replacement has ended with an outcome that needs no action."""
-        return self.event in GOOD_ENDS and not self.dry_run
+        """Whether the run has ended with an outcome that needs no action."""
+        return self.event in (*GOOD_ENDS, DrillEvent.PASSED) and not self.dry_run
+
+    @property
+    def is_of_drill(self) -> bool:
+        """Whether the run is a drill."""
+        return isinstance(self.event, DrillEvent)
 
 
 def recovery_in_words(action: str) -> str:
@@ -83,12 +98,12 @@ def subject_in_words(action: str, replica: str | None) -> str:
     return recovery_in_words(action) if action else replica or ""
 
 
-def unnamed_subject(event: WaitReason | Outcome | None) -> str:
+def unnamed_subject(event: NoticeEvent | None) -> str:
     """Name the subject of a replacement whose replica is unknown. After a refusal, perhaps no replica has failed."""
-    return "the etcd" if event is Outcome.REFUSED else "the failed replica"
+    return "the etcd" if event in (Outcome.REFUSED, *DrillEvent) else "the failed replica"
 
 
-def event_in_words(event: WaitReason | Outcome, action: str = "", told: Situation | None = None) -> str:
+def event_in_words(event: NoticeEvent, action: str = "", told: Situation | None = None) -> str:
     """Name an event for people. Every action of a recovery ends as `recovered`, but only a restore recovers etcd."""
     if event is Outcome.ROLLED_BACK and told and told.leaves_changes:
         return NOT_FINISHED

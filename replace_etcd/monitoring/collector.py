@@ -10,7 +10,8 @@ import structlog
 from temporalio.client import Client
 from temporalio.runtime import Runtime
 
-from replace_etcd.audit.log import TriedAuditLog
+from replace_etcd.audit.keeper import AuditKeeper
+from replace_etcd.monitoring.drills import DrillMetrics
 from replace_etcd.monitoring.etcd_clusters import EtcdClusterMetrics
 from replace_etcd.monitoring.gauges import Gauge, Gauges, Reading
 from replace_etcd.monitoring.replacements import ReplacementMetrics
@@ -18,6 +19,7 @@ from replace_etcd.monitoring.replacements import ReplacementMetrics
 REPLACEMENTS_SECONDS = 30.0
 ETCD_CLUSTERS_SECONDS = 120.0
 AUDIT_SECONDS = 60.0
+DRILLS_SECONDS = 60.0
 AUDIT_UNWRITABLE = Gauge(
     "replace_etcd_audit_unwritable",
     "1 if this worker has tried in vain to write to the audit database, else 0.",
@@ -26,13 +28,13 @@ READ_AT = Gauge(
     "replace_etcd_read_timestamp_seconds",
     "When the other metrics were last read: from Temporal, by a survey of etcd clusters, or by a trial of the audit.",
     "source",
-    ("replacements", "etcd_clusters", "audit"),
+    ("replacements", "etcd_clusters", "audit", "drills"),
 )
 
 
 @asynccontextmanager
 async def collecting(
-    client: Client, task_queue: str, runtime: Runtime | None, audit: TriedAuditLog | None = None
+    client: Client, task_queue: str, runtime: Runtime | None, audit: AuditKeeper | None = None
 ) -> AsyncIterator[None]:
     """Refresh all gauges periodically while the block runs; do nothing if there is no runtime that serves metrics."""
     if runtime is None:
@@ -40,10 +42,12 @@ async def collecting(
         return
     collector = Collector(Gauges(runtime.metric_meter, task_queue))
     replacements, clusters = ReplacementMetrics(client, task_queue), EtcdClusterMetrics(client, task_queue)
+    drills = DrillMetrics(client, task_queue, audit)
     tasks = [
         asyncio.create_task(collector.repeat("audit", partial(_read_audit, audit), AUDIT_SECONDS)),
         asyncio.create_task(collector.repeat("replacements", replacements.read, REPLACEMENTS_SECONDS)),
         asyncio.create_task(collector.repeat("etcd_clusters", clusters.read, ETCD_CLUSTERS_SECONDS)),
+        asyncio.create_task(collector.repeat("drills", drills.read, DRILLS_SECONDS)),
     ]
     try:
         yield
@@ -53,7 +57,7 @@ async def collecting(
         await asyncio.gather(*tasks, return_exceptions=True)
 
 
-async def _read_audit(audit: TriedAuditLog | None) -> Reading:
+async def _read_audit(audit: AuditKeeper | None) -> Reading:
     return {AUDIT_UNWRITABLE: {"": float(bool(audit and await audit.why_unwritable()))}}
 
 

@@ -1,7 +1,7 @@
 """Serves metrics for Prometheus: the metrics of Temporal's SDK, which times each step, and the worker's own gauges.
 
-The label of each gauge has a fixed set of values, and each reading sets all of them. So the number of series is
-bounded, and no series keeps the value of a run that has ended.
+The label of a gauge has a fixed set of values, and each reading sets all of them. So the number of series is bounded,
+and no series keeps the value of a run that has ended. Only the time of the last drill has a series for each namespace.
 """
 
 from collections.abc import Mapping
@@ -27,6 +27,7 @@ class Gauge:
     description: str
     label: str = ""
     values: tuple[str, ...] = ("",)
+    """The values of the label; if empty, those of each reading."""
 
 
 Reading = Mapping[Gauge, Mapping[str, float]]
@@ -65,6 +66,6 @@ class Gauges:
         for gauge, numbers in reading.items():
             if gauge not in self._created:
                 self._created[gauge] = self._meter.create_gauge_float(gauge.name, gauge.description)
-            for value in gauge.values:
+            for value in gauge.values or numbers:
                 labels = {gauge.label: value} if gauge.label else None
                 self._created[gauge].set(numbers.get(value, 0.0), labels)

@@ -5,6 +5,7 @@ from typing import Any
 
 from replace_etcd.models import changed
 from replace_etcd.models.audit import AuditEvent, EventKind
+from replace_etcd.models.drill import DrillResult
 from replace_etcd.models.etcd_diagnosis import EtcdDiagnosis
 from replace_etcd.models.janitor import Restored
 from replace_etcd.models.kept_data import KeptDirectory
@@ -15,7 +16,13 @@ from replace_etcd.models.situation import Situation
 from replace_etcd.stored.shapes import upgraded, with_upgraded_fields
 from replace_etcd.stored.twins import without_twins
 
-DATA: dict[str, Any] = {"plan": Plan, "situation": Situation, "result": ReplacementResult, "found": Restored}
+DATA: dict[str, Any] = {
+    "plan": Plan,
+    "situation": Situation,
+    "result": ReplacementResult,
+    "found": Restored,
+    "drill": DrillResult,
+}
 """The models in the data of an event."""
 EVIDENCE: dict[str, Any] = {"target": RecoveryTarget, "diagnosis": EtcdDiagnosis, "checks": list[Check]}
 """The models that are read from the evidence of a step."""

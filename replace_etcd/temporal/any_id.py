@@ -6,7 +6,7 @@ runs that are found by their usual ids, and each match is described before it co
 
 import logging
 import re
-from collections.abc import Iterable
+from collections.abc import Container, Iterable
 from datetime import timedelta
 from typing import Any
 
@@ -63,8 +63,10 @@ async def describe(
         return None
 
 
-async def with_id(client: Client, name: str, task_queue: str | None) -> WorkflowExecutionDescription | None:
-    """Return the newest run of this workflow id, or the run with this run id; None if it is no `RunKind`.
+async def with_id(
+    client: Client, name: str, task_queue: str | None, workflow_types: Container[str] = kinds.BY_TYPE
+) -> WorkflowExecutionDescription | None:
+    """Return the newest run of this workflow id, or the run with this run id; None if it has another workflow type.
 
     If the name could also be a user cluster, a run on another task queue (of another admin cluster) is ignored.
     """
@@ -75,7 +77,7 @@ async def with_id(client: Client, name: str, task_queue: str | None) -> Workflow
     if found is None and UUID.fullmatch(name):
         async for run in client.list_workflows(f"RunId = {literal(name)}", limit=1):
             found = await describe(client, run.id, run.run_id)
-    return found if found and found.workflow_type in kinds.BY_TYPE else None
+    return found if found and found.workflow_type in workflow_types else None
 
 
 async def of_user_cluster(

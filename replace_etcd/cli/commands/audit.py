@@ -16,6 +16,7 @@ from sqlalchemy import make_url
 
 from replace_etcd.audit import history_import, schema, undelivered
 from replace_etcd.audit.chain import Row
+from replace_etcd.audit.drill_views import DrillDetails, DrillPage
 from replace_etcd.audit.page import replacement_page
 from replace_etcd.audit.queries import StoredRun
 from replace_etcd.audit.spreadsheet import BYTE_ORDER_MARK, write_csv
@@ -29,6 +30,7 @@ from replace_etcd.cli.context_namespace import say_which_namespace
 from replace_etcd.cli.exits import CliError, Exit, async_command, print_message
 from replace_etcd.cli.options import AsJson, OutcomeName, Since, Text, Until, with_admin_cluster
 from replace_etcd.cli.render.audit import print_details, print_page, print_verification, print_year
+from replace_etcd.cli.render.audit_of_drills import print_drill_details, print_drills
 from replace_etcd.cli.render.help import App
 from replace_etcd.cli.render.text import print_json
 from replace_etcd.models import kinds
@@ -78,6 +80,13 @@ class ListOptions(YearOptions):
     outcome: Annotated[OutcomeName | None, "Only replacements with this outcome."] = None
     since: Since = None
     until: Until = None
+    drills: Annotated[bool, "Drills in place of all other runs."] = False
+
+    def filters(self) -> Filters:
+        """Refuse the filters that no drill can match."""
+        if self.drills and self.outcome:
+            raise CliError("--outcome is the outcome of a replacement; leave it out with --drills")
+        return super().filters()
 
 
 def _blocking_command(body: Callable[..., int]) -> Callable[..., None]:
@@ -109,11 +118,13 @@ def list_(
     say_which_namespace()
     with _open_store() as store:
         try:
-            page = store.list(given.filters(), limit=limit, cursor=cursor)
+            page = (store.drills if given.drills else store.list)(given.filters(), limit=limit, cursor=cursor)
         except BadCursor as error:
             raise CliError(f"--cursor: {error}") from None
     if as_json:
         print_json(page.model_dump(mode="json"))
+    elif isinstance(page, DrillPage):
+        print_drills(page)
     else:
         print_page(page, _shown_url())
     return Exit.OK
@@ -162,7 +173,10 @@ def show(
     """Show one run: what was broken, who asked and approved, each plan, and what was changed, lost and left."""
     with _open_store() as store:
         details = store.show(_newest_run(store, name))
-        if details is None and (several := store.runs_beginning_with(name)):
+        several = [] if details else [*store.runs_beginning_with(name), *store.drills_named(name)]
+        if len(several) == 1 and (drill := store.drill(name)):
+            return _show_drill(drill, html, as_json=as_json)
+        if several:
             raise CliError(
                 "\n  ".join([f"the ids of several runs begin with {name}; name one of these:", *several])
             )
@@ -184,6 +198,16 @@ def show(
     return Exit.OK
 
 
+def _show_drill(drill: DrillDetails, html: Path | None, *, as_json: bool) -> int:
+    if html is not None:
+        raise CliError(f"{drill.run_id} is a drill, which has no page; leave out --html")
+    if as_json:
+        print_json(drill.model_dump(mode="json"))
+    else:
+        print_drill_details(drill)
+    return Exit.OK
+
+
 @app.command()
 @with_admin_cluster
 @_blocking_command
@@ -201,6 +225,8 @@ def export(
     output: Annotated[Path | None, "File to write. Default: standard output.", "FILE"] = None,
 ) -> int:
     """Export runs as JSON Lines or CSV; exit code 1 if the events of one of them were altered."""
+    if given.drills and form != "jsonl":
+        raise CliError(f"the columns of {form} are those of a replacement; export drills with --format jsonl")
     altered = False
 
     def report_if_altered(run: StoredRun) -> StoredRun:

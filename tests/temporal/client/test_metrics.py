@@ -63,10 +63,11 @@ class Process:
 
     async def until(self, series: str) -> dict[str, float]:
         """Wait until one metric is no longer 0, and return all metrics of the next reading."""
-        await self._until(series, 0.0)
-        return await self._until('replace_etcd_read_timestamp_seconds{source="replacements"}', time.time())
+        await self.after(series, 0.0)
+        return await self.after('replace_etcd_read_timestamp_seconds{source="replacements"}', time.time())
 
-    async def _until(self, series: str, more_than: float) -> dict[str, float]:
+    async def after(self, series: str, more_than: float) -> dict[str, float]:
+        """Wait until one metric exceeds a value, and return all metrics."""
         async with asyncio.timeout(120):
             while True:
                 metrics = await self.metrics()

@@ -17,7 +17,7 @@ import yaml
 from replace_etcd.cli import app
 from replace_etcd.models.result import Outcome
 from replace_etcd.models.survey import Health, Replacement, SurveyedEtcd, SurveyedMember
-from replace_etcd.monitoring import collector, etcd_clusters, replacements
+from replace_etcd.monitoring import collector, drills, etcd_clusters, replacements
 from replace_etcd.monitoring.gauges import Gauge
 from tests.support.repository.documents import page
 from tests.support.repository.monitoring import ALERTS, alerts, panel_queries
@@ -26,7 +26,9 @@ from workflows.engine.questions import APPROVAL, HELD, NODE_DOWN
 CASES = Path(__file__).with_name("alert_rules.yaml")
 NOW = datetime(2026, 1, 2, tzinfo=UTC)
 R, F, U = Health.READY, Health.FAILED, Health.UNKNOWN
-GAUGES = [each for module in (replacements, etcd_clusters, collector) for each in vars(module).values()]
+GAUGES = [
+    each for module in (replacements, etcd_clusters, drills, collector) for each in vars(module).values()
+]
 
 
 @pytest.mark.parametrize(
