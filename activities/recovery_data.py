@@ -22,6 +22,7 @@ from replace_etcd.kubernetes.cluster import CLAIM, POD
 from replace_etcd.kubernetes.edits.scale import size_of, with_size
 from replace_etcd.kubernetes.edits.stateful_set import pods_of
 from replace_etcd.kubernetes.pods.kept_data import recoveries_of
+from replace_etcd.kubernetes.shapes.dns_names import DnsNames
 from replace_etcd.models import changed
 from replace_etcd.models.errors import (
     CommandFailed,
@@ -70,7 +71,7 @@ from replace_etcd.recovery.held_back.plan import pods_to_start, with_held_back_p
 from replace_etcd.recovery.kept_data.plan import plan_deletion, plan_undo
 from replace_etcd.recovery.kept_data.verdicts import must_all_serve
 from replace_etcd.recovery.need import action_instead
-from replace_etcd.recovery.peer_urls.plan import DnsNames, check_hooks
+from replace_etcd.recovery.peer_urls.plan import check_hooks
 from replace_etcd.recovery.repair.earlier_data import check_earlier_data, directories_in_use
 from replace_etcd.recovery.repair.plan import repair_in
 from replace_etcd.recovery.restore import ranking, verdicts

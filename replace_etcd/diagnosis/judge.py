@@ -33,7 +33,7 @@ from replace_etcd.diagnosis.causes import table
 from replace_etcd.diagnosis.causes.etcd_entry import EtcdEntry, Explains
 from replace_etcd.diagnosis.causes.table import incident_of
 from replace_etcd.diagnosis.evidence import unfinished_run as unfinished
-from replace_etcd.diagnosis.evidence.clues import NOT_KNOWN, clues_about, what_has_changed
+from replace_etcd.diagnosis.evidence.clues import clues_about, unless_quoted, what_has_changed
 from replace_etcd.diagnosis.evidence.doubts import doubts_about, suspicions_about, unexplained_slowness
 from replace_etcd.diagnosis.evidence.health import (
     about_data,
@@ -151,7 +151,7 @@ def _account_fields(
 
     suspicions = {pod: suspicion for pod, suspicion in suspicions_about(observed).items() if is_serving(pod)}
     slow = {pod: slowness for pod, slowness in unexplained_slowness(observed).items() if is_serving(pod)}
-    introduction = [NOT_KNOWN] if is_unknown else []
+    introduction = unless_quoted(findings) if is_unknown else []
     account = account_of(
         *introduction, {**findings, **suspicions}, slow, state=state, members=len(observed.members)
     )
@@ -291,6 +291,8 @@ def _diagnose_without_majority(incident: ObservedIncident) -> EtcdDiagnosis:
     seen = f"No majority of the {number_in_words(observed.voters)} members follows one leader"
     if observed.voters == 1:
         seen = "The only member does not serve"
+    elif observed.voters == 2:
+        seen = "A quorum needs both members, and they do not both serve"
     # Only a member's data shows that there has ever been a quorum.
     lost = f"{seen}, so {'etcd has no quorum' if may_be_empty(observed) else 'the quorum is lost'}."
     account = _account_fields(
@@ -355,7 +357,8 @@ def remedy_to_regain_quorum(incident: ObservedIncident, findings: Mapping[str, F
         finding.cause.cure is Cure.WAIT or finding.is_waiting for finding in findings.values()
     )
     if not needs_only_time:
-        remedy = remedy.because("the data may be intact, so restore nothing yet")
+        why = "nothing shows a loss of data" if may_be_empty(observed) else "the data may be intact"
+        remedy = remedy.because(f"{why}, so restore nothing yet")
     if advises_repair(remedy) or not (all_wait_for_peers or may_need_recovery(observed, findings)):
         return remedy
     recover = recover_instead(observed.stateful_set).command_values

@@ -1,4 +1,4 @@
-"""Offers a move to a new volume (`--new-volume`) if a member cannot or should not stay on its volume. No I/O."""
+"""Offers a replacement for a cause in one member's volume: a move (`--new-volume`), or a wipe for room. No I/O."""
 
 from collections.abc import Mapping
 
@@ -8,7 +8,7 @@ from replace_etcd.diagnosis.changes.template_proof import has_unproved_template
 from replace_etcd.diagnosis.evidence.doubts import has_slow_disk
 from replace_etcd.diagnosis.evidence.pod import Mark, blocking_taints
 from replace_etcd.diagnosis.released_rollout import rollout_in
-from replace_etcd.models.commands import ours
+from replace_etcd.models.commands import Command, ours
 from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis, Trait
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.observation.value import MemberEvidence, Observation
@@ -27,15 +27,16 @@ def with_offer(
     affected = [*(member.pod for member in diagnosis.failed), *(doubt.pod for doubt in diagnosis.doubts)]
     if (
         len(affected) != 1
+        or observed.unfinished_replacement
+        or observed.unfinished_recovery
+        or len(observed.members) < 3
+        or not observed.stateful_set.claim_names(affected[0])
         or diagnosis.cluster_cause
         or diagnosis.root_cause
         or diagnosis.cure in (Cure.RESTORE, Cure.UNKNOWN)
     ):
         return remedy
     member = observed.member(affected[0])
-    is_busy = observed.unfinished_replacement or observed.unfinished_recovery
-    if is_busy or observed.voters < 3 or not observed.stateful_set.claim_names(member.name):
-        return remedy
     failed = diagnosis.of(member.name)
     if failed and failed.cause.has(Trait.OF_PLACE) and _fails_on_any_volume(observed, member):
         return remedy
@@ -52,8 +53,24 @@ def with_offer(
     if _start_would_refuse(observed, member.name):
         return remedy
     command = ours("start", **which, replica=member.name, new_volume=True)
-    offer = f"{condition}, move {member.name} to a new volume, and keep the old one, with "
-    return remedy.because(why).otherwise([offer, command])
+    move = f"move {member.name} to a new volume, and keep the old one"
+    finding = incident_of(observed).findings.get(member.name)
+    if finding and Mark.VOLUME_IS_GONE in finding.marks:
+        return Remedy.of(move, command).otherwise(
+            f"if that directory still exists somewhere, {remedy.action}"
+        )
+    if failed and failed.cause is Cause.VOLUME_FULL:
+        remedy = _with_wipe(remedy, ours("start", **which, replica=member.name), member.name)
+    return remedy.because(why).otherwise([f"{condition}, {move}, with ", command])
+
+
+def _with_wipe(expansion: Remedy, start: Command, pod: str) -> Remedy:
+    """Nothing runs in the member's container, so only the run's own Pod can see which files fill the volume."""
+    why = "the run measures the volume first, and removes no member unless the wipe frees enough room"
+    commands = [part for command in expansion.command_values for part in (", with ", command)]
+    return Remedy.of(f"replace {pod}", start, why=why).otherwise(
+        [f"if the room is not enough, {expansion.action}", *commands]
+    )
 
 
 def _start_would_refuse(observed: Observation, pod: str) -> bool:

@@ -38,6 +38,7 @@ from replace_etcd.diagnosis.evidence.health import is_only_sampled, why_unasked
 from replace_etcd.diagnosis.evidence.lost_quorum import may_regain_quorum
 from replace_etcd.diagnosis.evidence.member_state import states_in, unknown_among
 from replace_etcd.diagnosis.evidence.password import untried_password
+from replace_etcd.diagnosis.evidence.pod_deletion import is_replaced_in_place
 from replace_etcd.diagnosis.evidence.readiness import why_not_ready
 from replace_etcd.diagnosis.evidence.unfinished_run import (
     continuation,
@@ -76,7 +77,7 @@ from replace_etcd.kubernetes.shapes.container_options import etcd_options
 from replace_etcd.kubernetes.shapes.data_directory import data_ends_with_pod, locate_data
 from replace_etcd.kubernetes.shapes.disaster_recovery import VARIABLE as DISASTER_RECOVERY
 from replace_etcd.kubernetes.shapes.disaster_recovery import may_be_on
-from replace_etcd.kubernetes.shapes.hosted_etcd import is_of_runbook, read_etcd, why_not_in_place
+from replace_etcd.kubernetes.shapes.hosted_etcd import read_etcd
 from replace_etcd.kubernetes.shapes.known_shapes import accepts_learners, recognise
 from replace_etcd.models.commands import Command, OurCommand, ours
 from replace_etcd.models.data_volume import EmptyDir
@@ -119,7 +120,7 @@ def assess(
     incident = incident_of(observed)
     diagnosis = diagnosis_of(incident)
     which = {"user_cluster": observed.namespace, "stateful_set": "" if is_alone else observed.name}
-    procedure = procedure or _suggested_procedure(observed)
+    procedure = procedure or (InPlace() if is_replaced_in_place(observed) else Runbook())
     kind, remedy = next_action(incident, diagnosis, which, obstacle, procedure)
     has_other_advice = observed.unfinished_recovery or observed.deletion or kind is ActionKind.NOTHING
     if not has_other_advice and (safety_step := first_step(incident, diagnosis)):
@@ -244,15 +245,6 @@ def _look_before(action: NextAction, incident: ObservedIncident) -> NextAction |
         *action.remedy.command_values,
     ]
     return NextAction(kind=ActionKind.REPAIR, remedy=look.otherwise(instead))
-
-
-def _suggested_procedure(observed: Observation) -> ReplacementProcedure:
-    container = observed.container.name
-    if is_of_runbook(observed.stateful_set, "kube-etcd") or not container:
-        return Runbook()
-    return (
-        Runbook() if why_not_in_place(observed.stateful_set, container, observed.config_maps) else InPlace()
-    )
 
 
 def next_action(  # noqa: PLR0911

@@ -31,11 +31,11 @@ def number_in_words(count: int) -> str:
 
 
 def size_in_words(size: int) -> str:
-    """Format a number of bytes in KiB, MiB or GiB."""
+    """Format a number of bytes, from 1 KiB on in KiB, MiB or GiB."""
     for unit, bytes_of_unit in (("GiB", 2**30), ("MiB", 2**20)):
         if size >= bytes_of_unit:
             return f"{size / bytes_of_unit:.1f} {unit}"
-    return f"{size // 1024} KiB"
+    return f"{size // 1024} KiB" if size >= 1024 else counted(size, "byte")
 
 
 def enumerated(names: Iterable[str]) -> str:

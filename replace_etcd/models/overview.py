@@ -79,9 +79,8 @@ def _no_rollout(plan: Plan, target: ReplacementTarget) -> list[str]:
     is_exposed = any(
         (check.name, check.verdict) == (TEMPLATE_CHANGE, Verdict.OK) and check.remedy for check in plan.checks
     )
-    return (
-        [f"rely on you not to upgrade, restart or sync {target.stateful_set} meanwhile"] if is_exposed else []
-    )
+    clause = f"leave rollouts on, so do not change the pod template of {target.stateful_set} during the run"
+    return [clause] if is_exposed else []
 
 
 def _leaving_volume(claim: str, volume: str) -> str:

@@ -116,6 +116,8 @@ _EXAMINED = Standing(
     Changes.NONE, "this run has changed neither etcd nor its data; its record and its Pods may exist"
 )
 _PREPARED = _reversible("no member or client is stopped, and the data that the members use is untouched")
+_MAY_BE_DOWN = "any pod that the plan stops may be down"
+"""A repair has the phases of a restore, but stops no client, and the phase alone does not tell them apart."""
 _SWITCHED = "every volume has been switched, which cannot be rolled back"
 _STARTED = _irreversible(f"{_SWITCHED}; the members are started, but the clients may not be")
 _EXAMINATION = (Phase.PREFLIGHT, Phase.EXAMINING)
@@ -129,7 +131,7 @@ RESTORE = Phases(
         Phase.PREPARING: Meaning("restores the data beside the old data", _PREPARED),
         Phase.STOPPING: Meaning(
             "stops the clients and the members",
-            _reversible("the clients and the members may be stopped; the members' data is untouched"),
+            _reversible(f"the plan is partly carried out: {_MAY_BE_DOWN}; the members' data is untouched"),
             "every volume still has its former data, and the members and their clients may be stopped",
         ),
         Phase.SWITCHING: Meaning(
@@ -153,14 +155,10 @@ RESTORE = Phases(
             "starts the clients", _STARTED, "every volume is switched, and the clients may still be stopped"
         ),
         Phase.DONE: Meaning("", _STARTED),
-        Phase.HELD: Meaning(
-            _ON_HOLD, _irreversible("the run waits for a decision; the clients may be stopped")
-        ),
+        Phase.HELD: Meaning(_ON_HOLD, _irreversible(f"the run waits for a decision; {_MAY_BE_DOWN}")),
         Phase.ROLLING_BACK: Meaning(
             "rolls back",
-            _reversible(
-                "a rollback is half done: clients and members may be stopped; their data is untouched"
-            ),
+            _reversible(f"a rollback is half done: {_MAY_BE_DOWN}; the members' data is untouched"),
         ),
     },
     asking_about_node=_EXAMINED,

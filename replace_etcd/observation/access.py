@@ -24,6 +24,7 @@ from replace_etcd.kubernetes.shapes.etcdctl_access import (
     conflicts_in,
     credentials_of,
     documented_access,
+    has_guessed_authority,
     without_env,
 )
 from replace_etcd.kubernetes.shapes.known_shapes import client_secret
@@ -89,6 +90,8 @@ async def try_other_accesses(
                 asked = tried
                 break
             search.failed_with(answer.words for answer in found.silent.values())
+            if _rests_on_guess(asked) and not _rests_on_guess(tried):
+                asked = tried
         else:
             # Keep an error about the variables, or a timeout that they may cause: each says more than a missing `env`.
             signs = OF_VARIABLES if after_silence else (*OF_VARIABLES, "deadline exceeded")
@@ -103,6 +106,14 @@ async def try_other_accesses(
         rejected = {pod: each for pod, each in found.silent.items() if PASSWORD_REJECTED in each.words}
         return asked.with_answers(ClusterHealth({}, rejected))
     return asked
+
+
+def _rests_on_guess(asked: Observation) -> bool:
+    """Whether the errors may only say that we have guessed a wrong file."""
+    access = asked.etcdctl
+    said = " ".join(answer.words for answer in asked.health.silent.values())
+    is_of_file = access and (access.cacert in said or "unknown authority" in said)
+    return bool(access and is_of_file and has_guessed_authority(access, asked.container))
 
 
 def _is_listening(asked: Observation, pods: Collection[str]) -> bool:

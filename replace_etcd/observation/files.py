@@ -12,6 +12,7 @@ from replace_etcd.kubernetes.objects import Container, Resource
 from replace_etcd.kubernetes.pods.wipe import TOOLS
 from replace_etcd.kubernetes.shapes.config_maps import in_template
 from replace_etcd.kubernetes.shapes.container_options import etcd_options
+from replace_etcd.kubernetes.shapes.etcdctl_access import has_guessed_authority
 from replace_etcd.kubernetes.shapes.hosted_etcd import is_of_runbook
 from replace_etcd.kubernetes.shapes.known_shapes import ENTRYPOINT, expects_entrypoint
 from replace_etcd.kubernetes.shapes.pod_template import (
@@ -253,4 +254,5 @@ async def read_certificates(cluster: AdminCluster, observed: Observation) -> Obs
 def certificate_files(container: Container, access: EtcdctlAccess) -> list[str]:
     """Return the paths of the certificates that etcd and `etcdctl` use, without duplicates."""
     named = filter(None, map(etcd_options(container).stated, OPTIONS))
-    return list(dict.fromkeys([*named, *(file for file in (access.cert, access.cacert) if file)]))
+    authority = "" if has_guessed_authority(access, container) else access.cacert
+    return list(dict.fromkeys([*named, *filter(None, (access.cert, authority))]))

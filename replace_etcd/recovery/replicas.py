@@ -6,6 +6,9 @@ can mount it only after the member has stopped.
 `NotFound` carries the reason why a replica cannot be recovered. The caller turns that reason into a refusal.
 """
 
+from dataclasses import replace
+
+from replace_etcd.diagnosis.repair.decision import templates_of
 from replace_etcd.etcd.etcdctl import belongs_to, reachable_urls
 from replace_etcd.kubernetes.cluster import CLAIM, LEASE, STORAGE_CLASS, VOLUME, AdminCluster
 from replace_etcd.kubernetes.nearby import nodes_to_place
@@ -18,7 +21,12 @@ from replace_etcd.kubernetes.placement.storage import claim_problem
 from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.kubernetes.shapes.config_maps import spec_as_started
 from replace_etcd.kubernetes.shapes.container_options import etcd_options
-from replace_etcd.kubernetes.shapes.data_directory import locate_data, locate_volume, must_be_of_one_replica
+from replace_etcd.kubernetes.shapes.data_directory import (
+    DirectoryUnknown,
+    locate_data,
+    locate_volume,
+    must_be_of_one_replica,
+)
 from replace_etcd.kubernetes.shapes.pod_template import expand
 from replace_etcd.models import changed
 from replace_etcd.models.data_volume import ClaimedVolume, EmptyDir
@@ -35,7 +43,8 @@ async def describe_members(
     cluster: AdminCluster, observed: Observation, *, is_repair: bool = False
 ) -> list[RecoveryMember]:
     """Return a member for each replica. Raise `NotFound` if a replica has no place for the restored data."""
-    planned = [_from_template(observed, pod, is_repair=is_repair) for pod in observed.stateful_set.pod_names]
+    describe = _for_repair if is_repair else _from_template
+    planned = [describe(observed, pod) for pod in observed.stateful_set.pod_names]
     members = []
     for member in planned:
         volumes = observed.member(member.pod).volumes.values()
@@ -66,6 +75,17 @@ def new_claim(stateful_set: StatefulSet, member: RecoveryMember) -> Claim:
         "annotations": template.annotations,
     }
     return Claim({"apiVersion": "v1", "kind": CLAIM.kind, "metadata": metadata, "spec": template.spec})
+
+
+def _for_repair(observed: Observation, name: str) -> RecoveryMember:
+    """A start script that fails shows no data directory. The template with which members have run shows it then."""
+    try:
+        return _from_template(observed, name, is_repair=True)
+    except DirectoryUnknown:
+        if not (proven := templates_of(observed).proven):
+            raise
+    earlier = observed.stateful_set.with_template(proven[0].template)
+    return _from_template(replace(observed, stateful_set=earlier), name, is_repair=True)
 
 
 def _from_template(observed: Observation, name: str, *, is_repair: bool = False) -> RecoveryMember:

@@ -18,6 +18,10 @@ _TIME_OR_LETTER = re.compile(
     r"(?:\d{4}-\d\d-\d\dt)?\d\d:\d\d:\d\d(?:\.\d+)?z?|^\W{0,2}[a-z]\W{0,2}$|i/o|\(s\)|'[st]\b"
 )
 """Single letters are no known words, because a generated password may consist of single letters between signs."""
+_SERVICE = re.compile(
+    r"""["'(\[]?(?:https?://)?(?:[a-z\d-]+\.){2,3}svc(?:\.[a-z-]+){0,3}(?::\d{1,5})?["')\].,:;]*"""
+)
+"""A name in the cluster's DNS, without a user or a path. A script often waits for a name that it has put together."""
 _ENDINGS = (("s", ""), ("es", ""), ("ed", ""), ("ed", "e"), ("ing", ""), ("ing", "e"))
 
 
@@ -31,7 +35,8 @@ def without_unknown_words(line: str, known: frozenset[str]) -> str:
 
     def shown(word: re.Match[str]) -> str:
         parts = _PART.findall(_TIME_OR_LETTER.sub("", word[0].lower()).strip(_AROUND_WORD))
-        return word[0] if all(part in known or _is_common(part) for part in parts) else HIDDEN
+        is_known = all(part in known or _is_common(part) for part in parts)
+        return word[0] if is_known or _SERVICE.fullmatch(word[0]) else HIDDEN
 
     return re.sub(r"\S+", shown, line)
 

@@ -52,7 +52,7 @@ class OldDataCopy:
         sizes = await self._sizes()
         needed = sum(sizes.values()) + self._target.database_bytes
         if problem := await asyncio.to_thread(directory_problem, settings, needed):
-            raise SnapshotRefused(problem.description)
+            raise SnapshotRefused(problem)
         return settings.snapshot_dir, sizes
 
     async def make(self) -> str:

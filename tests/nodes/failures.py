@@ -257,7 +257,7 @@ WITH_INTACT_DATA = [
         "start-script-fails",
         recreated_with(setting(f"{CONTAINER}/command", FAILING_SCRIPT)),
         "refused",
-        ("The cause is not known", "exits before etcd starts", "cannot read the settings"),
+        ("exits before etcd starts", "cannot read the settings"),
         NO_LOST_QUORUM,
         group=IN_TURN,
     ),

@@ -237,15 +237,27 @@ def remedy_to_repair(incident: ObservedIncident, findings: Mapping[str, Finding]
     if not (changes or needed):
         needed = {pod: each for pod, each in others.items() if not findings[pod].is_waiting} or others
     remedies = [*_by_action(needed, has_others=bool(changes)), *changes]
-    if not remedies:
-        return None
-    remedy = joined(remedies)
-    if edited := [observed.member(pod) for pod in needed if Mark.MAY_EDIT in findings[pod].marks]:
+    advised = {pod: findings[pod] for pod in needed}
+    return _with_rollouts_halted(joined(remedies), observed, advised) if remedies else None
+
+
+def _with_rollouts_halted(remedy: Remedy, observed: Observation, findings: Mapping[str, Finding]) -> Remedy:
+    if edited := [observed.member(pod) for pod, each in findings.items() if Mark.MAY_EDIT in each.marks]:
         is_in_run = bool(observed.unfinished_replacement or observed.kept_stopped)
         remedy = _without_rollout(remedy, edited, observed.stateful_set, is_in_run=is_in_run)
     # A step that several remedies share is merged at its last position, but no edit may come before this step.
     steps = sorted(remedy.advice.steps, key=lambda step: step.text != STOP_ROLLOUTS)
     return Remedy(advice=remedy.advice.model_copy(update={"steps": steps}))
+
+
+def remedy_to_start(observed: Observation, findings: Mapping[str, Finding]) -> Remedy:
+    """Return how to start these pods without a repair. Rollouts are halted before any edit of the pod template."""
+    remedies = {
+        pod: remedy
+        for pod, finding in findings.items()
+        if (remedy := remedy_outside_template(finding, observed.member(pod), observed.stateful_set, observed))
+    }
+    return _with_rollouts_halted(joined([*remedies.values()]), observed, findings)
 
 
 def _with_shared_names(findings: Mapping[str, Finding]) -> dict[str, Finding]:

@@ -17,7 +17,7 @@ def remedy_to_decide(
     client_secret: str = "",
     start_options: Mapping[str, str | bool] | None = None,
 ) -> Remedy:
-    """Return one command for each choice: the data of one of the `outsiders`, or that of the majority with `survivor`.
+    """Return one command for each choice: the data of the majority with `survivor`, or that of one of the `outsiders`.
 
     The commands exclude each other, and each is refused once another has finished.
     """
@@ -25,11 +25,11 @@ def remedy_to_decide(
     recoveries = [ours("recover", **etcd, source=pod, client_secret=client_secret) for pod in outsiders]
     replacement = ours("start", **etcd, source=survivor, client_secret=client_secret, **start_options or {})
     return Remedy.of(
-        "decide whose data is right, and run only one of these commands", *recoveries, replacement
+        "decide whose data is right, and run only one of these commands", replacement, *recoveries
     ).because(
         f"the choice is between {' and '.join(described)}" if described else "",
-        f"`recover` restores the data of {' or '.join(outsiders)} on every member",
         "`start` keeps the majority's data",
+        f"`recover` restores the data of {' or '.join(outsiders)} on every member",
         "where the volume allows it, each command sets the other data aside",
     )
 

@@ -13,9 +13,10 @@ from replace_etcd.diagnosis.advice.combined import (
     remedy_to_free_space,
     remedy_to_repair,
     remedy_to_run_repair,
+    remedy_to_start,
     repair_or,
 )
-from replace_etcd.diagnosis.advice.outside_template import READ_THE_LOGS, remedy_outside_template
+from replace_etcd.diagnosis.advice.outside_template import READ_THE_LOGS
 from replace_etcd.diagnosis.causes import scaled_up
 from replace_etcd.diagnosis.causes.etcd_entry import Explanation
 from replace_etcd.diagnosis.causes.member_signs import have_different_data
@@ -28,9 +29,9 @@ from replace_etcd.diagnosis.changes.earlier_data import (
 )
 from replace_etcd.diagnosis.changes.of_template import change_for
 from replace_etcd.diagnosis.evidence.case import Case, PodStage
-from replace_etcd.diagnosis.evidence.clues import NOT_KNOWN
+from replace_etcd.diagnosis.evidence.clues import unless_quoted
 from replace_etcd.diagnosis.evidence.lost_quorum import may_regain_quorum, pods_held_back
-from replace_etcd.diagnosis.evidence.pod import Finding, has_failed_probes
+from replace_etcd.diagnosis.evidence.pod import Finding, Mark, has_failed_probes
 from replace_etcd.diagnosis.incident import ObservedIncident
 from replace_etcd.diagnosis.repair import membership, service
 from replace_etcd.diagnosis.repair.alarms import Statuses, killed_for_alarm, remedy_to_end_corrupt_alarm
@@ -40,14 +41,17 @@ from replace_etcd.diagnosis.repair.never_formed import (
     IF_IT_HAD_DATA,
     change_to_form,
     has_never_formed,
+    looks_empty,
     may_be_empty,
     move_that_hides_data,
 )
 from replace_etcd.etcd.etcdctl import ALL_MEMBERS, CORRUPT, NOSPACE, Alarm, alarms_in
+from replace_etcd.etcd.quorum import quorum
+from replace_etcd.kubernetes.kubectl_commands import kubectl
 from replace_etcd.kubernetes.shapes import probes
 from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis, MemberDiagnosis, Trait
-from replace_etcd.models.in_words import enumerated
-from replace_etcd.models.remedy import Remedy, joined
+from replace_etcd.models.in_words import counted, enumerated
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.observation.value import MemberEvidence, Observation
 
 KEEPS_DATA = "a recovery starts each pod with its own data, and restores nothing"
@@ -79,6 +83,35 @@ def scaled_down(incident: ObservedIncident, found: EtcdDiagnosis) -> Explanation
         action = "scale the StatefulSet back, and start the pods that OrderedReady holds back"
         remedy = by_recovery(incident.observed, Remedy.of(action, why=KEEPS_DATA))
     return Explanation([f"StatefulSet {text}.", incident.own_causes], remedy)
+
+
+def too_few_replicas(incident: ObservedIncident, _: EtcdDiagnosis) -> Explanation | None:
+    """A new etcd waits for members that have no replica. Its start script may wait, too, and may fail again and again.
+
+    The further pods must not be able to form an empty cluster beside a member that may have data.
+    """
+    observed = incident.observed
+    missing = membership.names_without_replica(observed)
+    has_other_cause = any(not each.is_symptom for each in incident.own_causes.values())
+    if (
+        observed.has_majority
+        or not (observed.members and missing and may_be_empty(observed))
+        or has_other_cause
+    ):
+        return None
+    replicas, size = len(observed.members), len(observed.members) + len(missing)
+    if len(missing) >= quorum(size) and not looks_empty(observed):
+        return None
+    text = (
+        f"StatefulSet {observed.name} has {counted(replicas, 'replica')}, but --initial-cluster also lists"
+        f" {enumerated(missing)}."
+    )
+    scale = kubectl(observed.namespace, "scale", "statefulset", observed.name, f"--replicas={size}")
+    remedy = Remedy.of(f"scale the StatefulSet to {size} replicas", scale).otherwise(
+        f"if etcd is to have only {counted(replicas, 'member')}, take {enumerated(missing)} out of that list instead"
+    )
+    failed = {pod: each for pod, each in incident.own_causes.items() if Mark.QUOTES_ERROR in each.marks}
+    return Explanation([text, failed], remedy)
 
 
 def expired_certificate(incident: ObservedIncident, _: EtcdDiagnosis) -> Explanation | None:
@@ -129,12 +162,8 @@ def _move_before_all_have_started(incident: ObservedIncident) -> Explanation | N
     started = [member for member in observed.members if member.name not in late]
     if not (moved := move_that_hides_data(replace(observed, members=started))):
         return None
-    remedies = [
-        remedy_outside_template(finding, observed.member(pod), observed.stateful_set, observed)
-        for pod, finding in late.items()
-    ]
     causes = (f"The data directory has changed: {moved.evidence}.", late)
-    return Explanation(causes, joined([*filter(None, remedies)]))
+    return Explanation(causes, remedy_to_start(observed, late))
 
 
 def other_volumes(incident: ObservedIncident, found: EtcdDiagnosis) -> Explanation | None:
@@ -176,7 +205,7 @@ def _obstacle_to_forming(incident: ObservedIncident, found: EtcdDiagnosis) -> Ex
     remedy = repair or remedy_to_repair(incident, findings)
     remedy = remedy or READ_THE_LOGS
     if found.clues and not repair:
-        return Explanation([NOT_KNOWN, findings], remedy, clues=found.clues)
+        return Explanation([*unless_quoted(findings), findings], remedy, clues=found.clues)
     return Explanation([findings], remedy)
 
 

@@ -10,13 +10,15 @@ from urllib.parse import urlsplit
 
 from replace_etcd.diagnosis.advice.combined import by_recovery, remedy_to_change_by_hand
 from replace_etcd.diagnosis.changes.of_template import Change
-from replace_etcd.diagnosis.evidence.etcd_log import logged_peer_urls, peer_errors, unresolved_hosts
+from replace_etcd.diagnosis.evidence.clues import logged_urls
+from replace_etcd.diagnosis.evidence.etcd_log import peer_errors, unresolved_hosts
 from replace_etcd.diagnosis.evidence.quoting import quoted
 from replace_etcd.diagnosis.repair.membership import initial_cluster_of
 from replace_etcd.etcd.etcdctl import NOBODY, belongs_to, is_address
+from replace_etcd.kubernetes.shapes.dns_names import DnsNames, scheme_and_port
 from replace_etcd.models.in_words import enumerated
 from replace_etcd.models.remedy import Remedy
-from replace_etcd.observation.value import MemberEvidence, Observation
+from replace_etcd.observation.value import Observation
 
 _POD = re.compile(r"(.+)-\d+")
 NEW_URLS = Remedy.of(
@@ -39,7 +41,7 @@ def other_leader(observed: Observation) -> tuple[str, Remedy] | None:
     listed = observed.majority.members or []
     own_ids = {observed.statuses[pod].member_id for pod in led}
     own_urls = [url for each in listed if each.id in own_ids for url in each.peer_urls]
-    urls = own_urls if listed else [url for pod in led for url in _logged_urls(observed.member(pod))]
+    urls = own_urls if listed else [url for pod in led for url in logged_urls(observed.member(pod))]
     follow = f"{enumerated(led)} {'follows' if len(led) == 1 else 'follow'} a leader outside this StatefulSet"
     elsewhere = [original.url for original in observed.originals if original.is_seen]
     if elsewhere := elsewhere or [url for url in urls if _is_elsewhere(url, observed)]:
@@ -102,7 +104,7 @@ def renamed(observed: Observation) -> tuple[str, Remedy] | None:
         return found
     for member in observed.members:
         unresolved = unresolved_hosts(member.logs.current + member.logs.recent)
-        known = _logged_urls(member) or [f"//{host}" for host in unresolved]
+        known = logged_urls(member) or [f"//{host}" for host in unresolved]
         if former := [url for url in known if _is_former(url, observed, unresolved)]:
             present = _advertised(observed, _label(former[0])) or _advertised(observed, member.name)
             now = (
@@ -145,7 +147,7 @@ def _former_addresses(observed: Observation) -> tuple[str, Remedy] | None:
         each for each in observed.members if each.is_running and each.name not in observed.following
     ):
         errors = " ".join(peer_errors(member.logs.current))
-        for url in filter(is_address, listed or _logged_urls(member)):
+        for url in filter(is_address, listed or logged_urls(member)):
             if all(present) and urlsplit(url).hostname not in present and urlsplit(url).netloc in errors:
                 now = observed.advertised_peer_url(member.name)
                 text = f"The peer URLs have changed: the member list has {url}, and no pod has that address any more."
@@ -158,28 +160,17 @@ def _former_addresses(observed: Observation) -> tuple[str, Remedy] | None:
     return None
 
 
-def _logged_urls(member: MemberEvidence) -> list[str]:
-    """The beginning of a log may end within a line, so a line break separates it from the rest."""
-    return logged_peer_urls(f"{member.logs.beginning}\n{member.logs.current}{member.logs.recent}")
-
-
 def _is_former(url: str, observed: Observation, unresolved: list[str]) -> bool:
     """Whether the URL cannot reach a pod of this StatefulSet. Another spelling of the same name still can."""
     if _is_elsewhere(url, observed):
         return True
-    former = urlsplit(url)
-    present = [urlsplit(each) for each in _advertised(observed, _label(url))]
+    former, present = urlsplit(url), _advertised(observed, _label(url))
     if not present or former.hostname is None:
         return False
-    if former.scheme and (former.scheme, _port(url)) not in {
-        (each.scheme, _port(each.geturl())) for each in present
-    }:
+    if former.scheme and scheme_and_port(url) not in map(scheme_and_port, present):
         return True
-    is_same_name = any(f"{each.hostname}.".startswith(f"{former.hostname}.") for each in present)
-    is_longer_name = any(
-        former.hostname.startswith(f"{each.hostname}.{observed.namespace}.") for each in present
-    )
-    return former.hostname in unresolved and not (is_same_name or is_longer_name)
+    names = DnsNames.of(observed.stateful_set)
+    return former.hostname in unresolved and not any(names.is_same_host(url, each) for each in present)
 
 
 def _is_elsewhere(url: str, observed: Observation) -> bool:
@@ -208,7 +199,3 @@ def _advertised(observed: Observation, pod: str) -> list[str]:
 
 def _label(url: str) -> str:
     return (urlsplit(url).hostname or "").partition(".")[0]
-
-
-def _port(url: str) -> str:
-    return urlsplit(url).netloc.rpartition(":")[2]

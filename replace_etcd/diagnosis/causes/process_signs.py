@@ -21,6 +21,7 @@ from replace_etcd.diagnosis.evidence.etcd_log import (
     is_campaigning,
     is_etcd_log,
     last_lines,
+    last_remark,
     last_slow_sync,
     slow_syncs,
     unfinished_defragmentation,
@@ -35,8 +36,14 @@ from replace_etcd.diagnosis.evidence.pod import (
     failed_probe,
     output_of_probe,
 )
+from replace_etcd.diagnosis.evidence.pod_deletion import is_outdated, is_replaced_in_place
 from replace_etcd.diagnosis.evidence.quoting import quoted
-from replace_etcd.diagnosis.evidence.readiness import OF_KUBELETS_REQUEST, rejection_of_probe
+from replace_etcd.diagnosis.evidence.readiness import (
+    OF_KUBELETS_REQUEST,
+    lacks_authority,
+    rejection_of_probe,
+    stopped_sidecars,
+)
 from replace_etcd.diagnosis.evidence.slowness import slowness_of
 from replace_etcd.diagnosis.evidence.unknown_error import (
     facts_about_error,
@@ -48,10 +55,15 @@ from replace_etcd.diagnosis.evidence.unknown_error import (
 from replace_etcd.kubernetes.objects import Pod, Probe
 from replace_etcd.kubernetes.shapes import probes
 from replace_etcd.kubernetes.shapes.container_options import etcd_options
-from replace_etcd.kubernetes.shapes.known_shapes import BEFORE_HIDDEN_START, has_start_scripts
+from replace_etcd.kubernetes.shapes.known_shapes import (
+    BEFORE_HIDDEN_START,
+    accepts_learners,
+    has_start_scripts,
+)
 from replace_etcd.models.in_words import enumerated
 from replace_etcd.models.large_database import LARGE_DATABASE
 from replace_etcd.observation.opening import SERVING, STARTS_SERVER
+from replace_etcd.runtime.known_words import HIDDEN
 from replace_etcd.runtime.read_time import seconds_to_read
 
 SCRIPT_SECONDS, SCRIPT_WITHOUT_QUORUM_SECONDS = 300.0, 60.0
@@ -65,6 +77,11 @@ _DENIED_PATH = re.compile(r"(/\S+): (?:permission denied|operation not permitted
 _WITHOUT_FS_GROUP = ("hostPath", "nfs", "cephfs", "glusterfs", "azureFile")
 """The kinds of volumes whose files the kubelet does not give to the pod's fsGroup."""
 _CERTIFICATE_ERROR = re.compile(r"x509:|remote error: tls:")
+_NO_QUORUM = re.compile(
+    r"^Error: +(?:context deadline exceeded|unhealthy cluster)|etcdserver: (?:request timed out|no leader)"
+    r"|retrying of unary invoker failed|etcd cluster is unavailable"
+)
+"""What etcdctl says if the cluster cannot answer."""
 _PORT = re.compile(r":(\d+): bind: ")
 
 
@@ -197,6 +214,16 @@ def rejected_certificate(case: Case) -> Evidence | None:
 def certificate_of_probe(case: Case) -> Evidence | None:
     """A probe that runs a client, and so has a certificate of its own, has failed in the handshake."""
     return _handshake_of_probe(case, _CERTIFICATE_ERROR) if _failed_probe_of(case).runs_command else None
+
+
+def distrustful_probe(case: Case) -> Evidence | None:
+    """The client of the probe that ends the container has no authority with which to verify etcd's certificate."""
+    killed, member = killed_by_probe(case), case.member
+    return (
+        killed
+        if killed and lacks_authority(member.own_container, failed_probe(member), killed.said)
+        else None
+    )
 
 
 def probe_against_tls(case: Case) -> Evidence | None:
@@ -364,26 +391,74 @@ def single_signal(case: Case) -> Evidence | None:
 def last_line(case: Case) -> Evidence:
     """The error of the run that has ended, or else the end of its log."""
     lines = last_lines(case.log)
-    said = case.error or (
-        (error_of_script(case.log) or lines[-1]) if lines and not is_etcd_log(case.log) else ""
-    )
-    return Evidence(
-        said,
-        facts_about_error(case)
-        if case.error
-        else [describe_exit(case.ended) + ("" if lines else ", without a log")],
-        log=lines,
-    )
+    if case.error:
+        return Evidence(case.error, facts_about_error(case), log=lines, marks=Mark.QUOTES_ERROR)
+    ended = describe_exit(case.ended) + ("" if lines else ", without a log")
+    if not case.has_only_script_log:
+        return Evidence(facts=[ended], log=lines)
+    if error := error_of_script(case.log):
+        hidden = [f"{HIDDEN} may be a secret; kubectl logs shows the whole line"] if HIDDEN in error else []
+        return Evidence(
+            error, [ended, *hidden], log=lines if error in lines else [error], marks=Mark.QUOTES_ERROR
+        )
+    return Evidence(facts=[f"the end of its log has {quoted(last_remark(lines))}", ended], log=lines)
 
 
 def without_etcd(case: Case) -> Evidence | None:
     """The run has ended before etcd logged anything."""
-    return None if is_etcd_log(case.log) else last_line(case)
+    if is_etcd_log(case.log):
+        return None
+    evidence = last_line(case)
+    return replace(evidence, marks=evidence.marks | _marks_of_script(case))
 
 
-def only_progress(case: Case) -> Evidence | None:
-    """The run has ended in a script that has logged no error."""
-    return last_line(case) if case.has_only_script_log and not error_of_script(case.log) else None
+def without_error(case: Case) -> Evidence | None:
+    """The run has ended before etcd logged anything, and no line has the words of an error."""
+    return None if error_of_script(case.log) else without_etcd(case)
+
+
+def _marks_of_script(case: Case) -> Mark:
+    return Mark.ON_ANY_VOLUME if stops_every_member(case) else Mark.NONE
+
+
+def stops_every_member(case: Case) -> bool:
+    """Whether no member gets past the start script, so that restored members would stop there, too."""
+    members = [each for each in case.etcd.members if each.container_status.state] if case.etcd else []
+    return bool(members) and not any(
+        each.status or each.logs.unread or is_etcd_log(each.logs.current) or is_etcd_log(each.logs.previous)
+        for each in members
+    )
+
+
+def script_needs_quorum(case: Case) -> Evidence | None:
+    """The script waits for an answer of the cluster, which has no quorum while the script does not start etcd.
+
+    A script that may be adding its member is left out: its volume may be empty, and a restore would then cure it.
+    """
+    etcd, container = case.etcd, case.member.own_container
+    if (
+        etcd is None
+        or not case.has_only_script_log
+        or not _NO_QUORUM.search(error := error_of_script(case.log))
+    ):
+        return None
+    text = " ".join(container.command_line)
+    may_add = has_start_scripts(container) or ("member add" in text and "member update" not in text)
+    may_have_quorum = sum(map(may_serve, states_in(etcd).values())) >= etcd.quorum
+    return None if may_add or may_have_quorum else Evidence(error, log=last_lines(case.log))
+
+
+def script_of_one_member(case: Case) -> Evidence | None:
+    """The script stops only here: the majority runs the same template, and a replacement would rehearse the script."""
+    etcd, pod = case.etcd, case.member.pod or Pod()
+    if not (etcd and etcd.has_majority and case.has_only_script_log) or etcd.unfinished_replacement:
+        return None
+    stateful_set = etcd.stateful_set
+    has_same_template = _has_served_with_template(case) and not is_outdated(pod, stateful_set)
+    is_rehearsed = has_same_template and accepts_learners(stateful_set, etcd.container)
+    if not is_rehearsed or not is_replaced_in_place(etcd) or stopped_sidecars(case.member, case.now):
+        return None
+    return last_line(case) if case.stage is PodStage.EXITED else script(case)
 
 
 def script_error(words: str) -> Sign:
@@ -400,11 +475,14 @@ def script(case: Case) -> Evidence | None:
     """The start script has not started etcd: only the script has logged, or nothing has and the port stays closed."""
     if case.has_only_script_log:
         lines = last_lines(case.log)
-        return Evidence(lines[-1], log=lines)
+        says_why = case.log.count(lines[-1]) > 1 or lines[-1] == error_of_script(case.log)
+        marks = _marks_of_script(case) | (Mark.QUOTES_ERROR if says_why else Mark.NONE)
+        return Evidence(lines[-1], log=lines, marks=marks)
     is_silent = not (case.log or case.member.logs.unread or case.member.container_status.is_ready)
     is_late = case.stage is PodStage.SILENT and case.seconds_running >= STARTUP_SECONDS
     has_no_etcd = is_silent and is_late and case.is_port_closed and isinstance(state_in(case), Down)
-    return Evidence(facts=["it has logged nothing, and its client port is closed"]) if has_no_etcd else None
+    facts = ["it has logged nothing, and its client port is closed"]
+    return Evidence(facts=facts, marks=_marks_of_script(case)) if has_no_etcd else None
 
 
 def hidden_start(case: Case) -> Evidence | None:
@@ -430,7 +508,8 @@ def young_script(case: Case) -> Evidence | None:
 
 def script_without_quorum(case: Case) -> Evidence | None:
     """The script has not started etcd, and there is no quorum. Its volume may be empty, which only a recovery sees."""
-    return script(case) if case.etcd and not case.etcd.has_majority else None
+    has_no_quorum = case.etcd and not case.etcd.has_majority
+    return script(case) if has_no_quorum and not stops_every_member(case) else None
 
 
 def unfinished_opening(case: Case) -> Evidence | None:

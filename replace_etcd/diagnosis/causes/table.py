@@ -33,7 +33,12 @@ from replace_etcd.diagnosis.evidence.case import Case, PodStage
 from replace_etcd.diagnosis.evidence.etcd_messages import LoggedCause
 from replace_etcd.diagnosis.evidence.password import wrong_password
 from replace_etcd.diagnosis.evidence.pod import Finding, Mark
-from replace_etcd.diagnosis.evidence.readiness import NO_CERTIFICATE, TO_METRICS_PORT
+from replace_etcd.diagnosis.evidence.readiness import (
+    DISTRUSTS,
+    GIVE_AUTHORITY,
+    NO_CERTIFICATE,
+    TO_METRICS_PORT,
+)
 from replace_etcd.diagnosis.incident import ObservedIncident
 from replace_etcd.diagnosis.repair.decision import decide_repair
 from replace_etcd.diagnosis.repair.never_formed import NEVER_FORMED
@@ -46,13 +51,18 @@ Symptom = partial(Entry, is_symptom=True)
 Revision = partial(Entry, revises=True)
 WAITS_FOR_OTHERS = "cure the members for which it waits"
 READ_THE_LOG = "read the log of {pod}, and compare it with what has changed"
-HAS_A_PAST = "No member has found data, but the data may still exist. A new cluster would be empty."
+HAS_A_PAST = "No member has found keys, but the data may still exist. A new cluster would be empty."
 FINISH = "finish the replacement"
 NO_RESTART = "restart no member that serves"
 MAY_CURE = "A replacement may cure this. The old data is {fate}."
+ONLY_HERE = (
+    "They run the same pod template, so the cause lies in this member's volume or node. A replacement may cure this,"
+    " and tries the script before it removes the member."
+)
 UNRESOLVED = "{symptom}: a host name cannot be resolved"
 NO_PERMISSION = "{symptom}: etcd lacks the permission to access its files"
 OF_A_SOURCE = r'(?P<kind>secret|configmap) "(?P<name>[\w.-]+)" not found'
+OF_A_LOCAL_VOLUME = r'NewMounter initialization failed.* path ".+" does not exist'
 
 # fmt: off
 TABLE: list[EtcdEntry | Entry] = [
@@ -65,6 +75,8 @@ TABLE: list[EtcdEntry | Entry] = [
               "It is not known whether this etcd is healthy.", cure=Cure.UNKNOWN, beside_unknown=True),
     EtcdEntry("scale-down", Explains.OUTAGE, etcd.scaled_down, RootCause.SCALED_DOWN,
               "etcd has no quorum without those members. Their data may be newer, so a restore could lose writes."),
+    EtcdEntry("too few replicas", Explains.OUTAGE, etcd.too_few_replicas, None,
+              "No member has found keys. A new etcd may wait for every member of that list."),
     EtcdEntry("expired certificate", Explains.OUTAGE, etcd.expired_certificate, ClusterCause.EXPIRED_CERTIFICATE,
               beside_unknown=True),
     EtcdEntry("moved data directory", Explains.OUTAGE, etcd.moved_data, None, HAS_A_PAST),
@@ -248,6 +260,10 @@ TABLE: list[EtcdEntry | Entry] = [
     Entry("attachment", PodStage.NOT_STARTED, pod.obstacle("FailedAttachVolume"), Cause.VOLUME,
           "does not start: a volume cannot be attached",
           "fix the quoted error in the storage driver of {claim}", RETRIES, change=changes.rollback),
+    Entry("lost directory", PodStage.NOT_STARTED, saying(pod.obstacle("FailedMount"), OF_A_LOCAL_VOLUME),
+          Cause.VOLUME, "does not start: the directory of its volume does not exist on its node",
+          "mount or restore the quoted directory on {node}", RETRIES, marks=Mark.VOLUME_IS_GONE,
+          conclusion="A replacement cures this only with a new volume."),
     Entry("mount", PodStage.NOT_STARTED, pod.obstacle(*pod.OF_MOUNTS),
           Cause.VOLUME, "does not start: a volume cannot be mounted",
           "repair the quoted volume on {node}", RETRIES, change=changes.rollback),
@@ -330,6 +346,9 @@ TABLE: list[EtcdEntry | Entry] = [
     Entry("limit of the system", PodStage.STARTED, logs(LoggedCause.RESOURCE_LIMIT), Cause.CONFIGURATION,
           "{symptom}: it exceeds a limit of the operating system",
           "raise the quoted limit in the container runtime or the kernel of {node}", RETRIES),
+    Entry("probe without an authority", PodStage.EXITED | PodStage.SILENT, process.distrustful_probe, Cause.PROBE,
+          f"is restarted by its {{probe}}, which {DISTRUSTS}", GIVE_AUTHORITY, change=changes.rollback_of_spec,
+          marks=Mark.MAY_EDIT),
     Entry("certificate", PodStage.STARTED,
           any_of(process.rejected_certificate, peers.unless_unreachable(logs(LoggedCause.CERTIFICATE)),
                  peers.untrusted_peer, process.certificate_of_probe),
@@ -354,7 +373,7 @@ TABLE: list[EtcdEntry | Entry] = [
     Entry("full volume", PodStage.STARTED, logs(LoggedCause.VOLUME_FULL), Cause.VOLUME_FULL,
           "{symptom}: its volume is full",
           "expand the volume of {claim}, or delete the files on it that are not etcd's", RETRIES,
-          commands=remedies.expansion),
+          commands=remedies.expansion, conclusion="A replacement cures this only if etcd's own files take the room."),
     Entry("disk error", PodStage.STARTED, logs(LoggedCause.DISK_ERROR), Cause.VOLUME,
           "{symptom}: its disk has I/O errors",
           "repair the volume of {claim}",
@@ -454,7 +473,13 @@ TABLE: list[EtcdEntry | Entry] = [
           "exits before etcd starts: its start script has the ID of a member that was removed"),
     Entry("failed restore", PodStage.EXITED, process.script_error(AFTER_DELETION), Cause.LOST_DATA,
           "exits before etcd starts: its start script has deleted its data, and has failed to restore a snapshot"),
-    Symptom("exit without an error", PodStage.EXITED, process.only_progress, Cause.CONTAINER,
+    Entry("script that needs a quorum", PodStage.EXITED | PodStage.SILENT, process.script_needs_quorum,
+          Cause.CONFIGURATION, "is stuck in its start script, which needs a quorum before it starts etcd",
+          "let the start script of container {container} start etcd even if the cluster does not answer",
+          change=changes.rollback_of_start, marks=Mark.MAY_EDIT),
+    Symptom("exit of one script", PodStage.EXITED, process.script_of_one_member, Cause.UNKNOWN_ERROR,
+            "exits before etcd starts", conclusion=ONLY_HERE),
+    Symptom("exit without an error", PodStage.EXITED, process.without_error, Cause.CONTAINER,
             "exits before etcd starts, and logs no error", READ_THE_LOG, change=changes.rollback_of_start,
             marks=Mark.MAY_EDIT),
     Symptom("early exit", PodStage.EXITED, process.without_etcd, Cause.CONTAINER, "exits before etcd starts",
@@ -478,8 +503,12 @@ TABLE: list[EtcdEntry | Entry] = [
           "wait until the script has started etcd, at most until {deadline}"),
     Symptom("script without a quorum", PodStage.SILENT, process.script_without_quorum, Cause.UNEXPLAINED,
             "runs, but its start script has not started etcd"),
+    Symptom("one endless script", PodStage.SILENT, process.script_of_one_member, Cause.UNKNOWN_ERROR,
+            "runs, but its start script has not started etcd", conclusion=ONLY_HERE),
     Symptom("endless script", PodStage.SILENT, process.script, Cause.CONTAINER,
-            "runs, but its start script has not started etcd", READ_THE_LOG, change=changes.rollback_of_start),
+            "runs, but its start script has not started etcd",
+            "give the start script of container {container} what it waits for, or correct that script",
+            change=changes.rollback_of_start, marks=Mark.MAY_EDIT),
     Entry("start", PodStage.SILENT, process.young_process, Cause.STARTING, "has just started, and does not answer yet",
           "wait until the member answers, at most until {deadline}"),
     Entry("loading", PodStage.SILENT, process.unfinished_start, Cause.STARTING,

@@ -129,7 +129,8 @@ class Case:
         if self.is_opening_damaged_data:
             return True
         member, logs, ended = self.member, self.member.logs, self.member.container_status.last_termination
-        is_looping = member.container_status.restarts >= LOOPING_RESTARTS
+        # A script may wait for minutes before it gives up, so its first failure counts already.
+        is_looping = member.container_status.restarts >= (1 if self._repeats_script else LOOPING_RESTARTS)
         if not (member.is_running and is_looping) or self.seconds_running >= self._seconds_to_fail_again:
             return False
         has_given_up = ended.exit_code == 0 and self._repeats_script

@@ -1,14 +1,21 @@
 """Collects clues if no cause is known: what has changed, what the logs repeat, and what is ruled out. No I/O."""
 
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from datetime import datetime
 
 from replace_etcd.diagnosis.evidence.case import Case
-from replace_etcd.diagnosis.evidence.etcd_log import is_etcd_log, read_log, slow_syncs, warnings_in
+from replace_etcd.diagnosis.evidence.etcd_log import (
+    is_etcd_log,
+    logged_peer_urls,
+    read_log,
+    slow_syncs,
+    warnings_in,
+)
 from replace_etcd.diagnosis.evidence.etcd_messages import CURED_BY_REPLACEMENT
-from replace_etcd.diagnosis.evidence.pod import failed_probe, seconds_running
+from replace_etcd.diagnosis.evidence.pod import Finding, Mark, failed_probe, seconds_running
 from replace_etcd.diagnosis.evidence.quoting import quoted
+from replace_etcd.kubernetes.shapes.dns_names import DnsNames
 from replace_etcd.kubernetes.shapes.template_edits import differences
 from replace_etcd.models.etcd_diagnosis import Clues
 from replace_etcd.models.in_words import counted, enumerated
@@ -17,8 +24,13 @@ from replace_etcd.observation.value import MemberEvidence, Observation, Reach
 NOT_KNOWN = "The cause is not known."
 MOST_WARNINGS = 3
 MOST_FIELDS = 4
-WITH_QUORUM = "Restart no member that serves, and change nothing that starts a rollout."
+WITH_QUORUM = "Restart no member that serves, not even by a rollout."
 WITHOUT_QUORUM = "Delete no claim and no data, remove no member, and do not set --force-new-cluster."
+
+
+def unless_quoted(findings: Mapping[str, Finding]) -> list[str]:
+    """Return the sentence that the cause is not known; nothing if a finding quotes the error, which is the cause."""
+    return [] if any(Mark.QUOTES_ERROR in each.marks for each in findings.values()) else [NOT_KNOWN]
 
 
 def clues_about(observed: Observation) -> Clues:
@@ -47,7 +59,8 @@ def _ruled_out(observed: Observation) -> Iterator[str]:
         yield "a lost node"
     if all(each.container_status and not each.unread and not _was_killed(each) for each in failed):
         yield "a kill for memory or by a probe"
-    if observed.peer_trials and all(each.reach is Reach.REACHED for each in observed.peer_trials):
+    are_reached = all(each.reach is Reach.REACHED for each in observed.peer_trials)
+    if are_reached and all(_has_tried_own_urls(each, observed) for each in failed):
         yield "names and connections between the pods"
     logs = [log for each in failed for log in (each.logs.current, each.logs.previous)]
     if all(is_etcd_log(Case(each, observed.now).log) for each in failed):
@@ -55,6 +68,19 @@ def _ruled_out(observed: Observation) -> Iterator[str]:
             yield "a known message about damaged data"
         if not any(map(slow_syncs, logs)):
             yield "a warning of a slow disk"
+
+
+def logged_urls(member: MemberEvidence) -> list[str]:
+    """Return the peer URLs that the member dials, which are those in its data; none if its log does not show them."""
+    # The beginning of a log may end within a line.
+    return logged_peer_urls(f"{member.logs.beginning}\n{member.logs.current}{member.logs.recent}")
+
+
+def _has_tried_own_urls(member: MemberEvidence, observed: Observation) -> bool:
+    """A trial uses the URL in the pod template, which need not be the URL that the member dials."""
+    tried = ",".join(each.url for each in observed.peer_trials if each.source == member.name)
+    urls, names = logged_urls(member), DnsNames.of(observed.stateful_set)
+    return bool(tried and urls) and all(names.reaches(url, tried) for url in urls)
 
 
 def _was_killed(member: MemberEvidence) -> bool:

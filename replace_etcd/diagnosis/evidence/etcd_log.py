@@ -14,8 +14,8 @@ from itertools import takewhile
 
 from replace_etcd.diagnosis.evidence import etcd_messages as messages
 from replace_etcd.diagnosis.evidence.etcd_messages import LoggedCause, LogMessage
+from replace_etcd.diagnosis.evidence.quoting import shortened
 from replace_etcd.runtime.known_words import HIDDEN
-from replace_etcd.runtime.passwords import without_passwords
 
 _WIDTH = 200
 _DAMAGE = (LoggedCause.DAMAGED_LOG, LoggedCause.DAMAGED_DATABASE)
@@ -62,10 +62,12 @@ _PROGRESS = re.compile(
 """The level of a line that a script has written, or the shell's trace of a command."""
 _FAILURE = re.compile(
     r"(?i)\b(?:error|fatal|panic|fail(?:s|ed|ure)?|cannot|can't|could not|unable|denied|refused|invalid|unsupported"
-    r"|missing|not found|no such|timed out)\b"
+    r"|missing|not found|no such|timed out|unknown|unrecognized|illegal|unbound|unexpected|unreachable|unavailable"
+    r"|exceeded|giving up|no space|read-only file|not (?:exist|set|permitted|known|a directory)|exception)\b"
+    r"|(?-i:\w(?:Error|Exception): )"
 )
-_SCRIPT_LINES = 20
-_COLOUR = re.compile(r"\x1b\[[0-9;]{0,20}[A-Za-z]")
+_OF_HELP = re.compile(r"(?i)\s+(?!\s|\W*(?:error|fatal)\b)")
+"""Help and stack traces are indented, and may have any word."""
 _once_for_each_log = lru_cache(maxsize=32)
 """A diagnosis asks the same questions of each log many times, and no caller changes a result."""
 
@@ -281,10 +283,21 @@ def last_lines(text: str, count: int = 5) -> list[str]:
     return lines[::-1]
 
 
+@_once_for_each_log
 def error_of_script(text: str) -> str:
-    """Return a script's last line with an error, or else its last line that is not progress; empty without either."""
-    lines = [line for line in last_lines(text, _SCRIPT_LINES) if not _PROGRESS.search(line)][::-1]
-    return next(filter(_FAILURE.search, lines), lines[0] if lines else "")
+    """Return the last line of a script's whole log that has the words of an error; empty if no line has them."""
+    for raw in reversed(text.split("\n")):
+        entry = _parse_logger_line(raw)
+        line = _shorten(f"{entry.level}: {entry.text}" if entry else raw)
+        is_progress = entry.level in ("info", "debug") if entry else _PROGRESS.search(line)
+        if _FAILURE.search(line) and not (is_progress or _OF_HELP.match(raw)):
+            return line
+    return ""
+
+
+def last_remark(lines: Sequence[str]) -> str:
+    """Return the last of a script's lines that is not marked as progress, or else its last line."""
+    return next((line for line in reversed(lines) if not _PROGRESS.search(line)), lines[-1])
 
 
 def own_lines(text: str, count: int) -> list[str]:
@@ -386,10 +399,7 @@ def _pattern(phrase: str) -> re.Pattern[str]:
 
 
 def _shorten(text: str) -> str:
-    """Return one printable line without passwords. A Go error has its cause at the end, so the middle is left out."""
-    printable = "".join(c if c.isprintable() else " " for c in _COLOUR.sub("", text))
-    line = without_passwords(" ".join(printable.split()))
-    return line if len(line) <= _WIDTH else f"{line[:80]} ... {line[85 - _WIDTH :]}"
+    return shortened(text, _WIDTH)
 
 
 @_once_for_each_log

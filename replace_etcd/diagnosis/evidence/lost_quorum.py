@@ -42,5 +42,5 @@ def may_need_recovery(observed: Observation, findings: Mapping[str, Finding]) ->
 def _may_lie_in_volume(finding: Finding, member: MemberEvidence) -> bool:
     if finding.cause.has(Trait.UNSOUND_DATA | Trait.NO_VOTE):
         return True
-    is_of_place = finding.cause.has(Trait.OF_PLACE) and Mark.ON_ANY_VOLUME not in finding.marks
-    return (finding.is_symptom or is_of_place) and not member.never_had_volume
+    may_be_of_place = finding.is_symptom or finding.cause.has(Trait.OF_PLACE)
+    return may_be_of_place and Mark.ON_ANY_VOLUME not in finding.marks and not member.never_had_volume

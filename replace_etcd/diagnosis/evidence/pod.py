@@ -41,6 +41,10 @@ class Mark(Flag):
     """The cause may lie in a Secret or a ConfigMap, so the diagnosis says what has changed."""
     ON_ANY_VOLUME = auto()
     """The pod would have the cause on a new volume, too, so neither a move nor a restore is offered."""
+    QUOTES_ERROR = auto()
+    """The finding quotes the error itself, or what a script waits for, although no entry knows those words."""
+    VOLUME_IS_GONE = auto()
+    """The volume's directory does not exist, so a move to a new volume is the first advice."""
     MAY_EDIT = auto()
     """The remedy may lead a person to edit the pod template, which starts a rollout."""
 
@@ -148,15 +152,19 @@ def _fits_probe(ended: Termination, pod: Pod, container: Container, name: str) -
 def output_of_probe(
     member: MemberEvidence, probe: str, container: str = "", since: datetime | None = None
 ) -> str:
-    """Return the kubelet's last report of a failure of this probe; empty if there is none `since` that time."""
+    """Return the kubelet's last report of a failure of this probe; empty if there is none `since` that time.
+
+    A command that the kubelet has cut off says nothing, so an earlier error about a certificate is preferred.
+    """
     failures = [
         event.message.removeprefix(_COMBINED)
         for event in events_about(member, container or member.container)
         if event.reason == "Unhealthy" and not event.is_older_than(since)
     ]
-    return next(
-        (each for each in reversed(failures) if each.lower().startswith(probe.removesuffix("Probe"))), ""
-    )
+    own = [each for each in reversed(failures) if each.lower().startswith(probe.removesuffix("Probe"))]
+    if own and "command timed out" in own[0]:
+        return next((each for each in own if "x509:" in each), own[0])
+    return own[0] if own else ""
 
 
 def pull_error_of(member: MemberEvidence, status: ContainerStatus) -> str:

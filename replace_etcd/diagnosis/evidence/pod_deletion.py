@@ -4,6 +4,7 @@ from replace_etcd.etcd.etcdctl import etcdctl
 from replace_etcd.kubernetes.objects import Pod, StatefulSet
 from replace_etcd.kubernetes.shapes import probes
 from replace_etcd.kubernetes.shapes.data_directory import data_ends_with_pod, may_be_in_empty_dir
+from replace_etcd.kubernetes.shapes.hosted_etcd import is_of_runbook, why_not_in_place
 from replace_etcd.models.commands import EtcdctlInPod
 from replace_etcd.observation.value import MemberEvidence, Observation
 
@@ -31,6 +32,14 @@ def is_outdated(pod: Pod, stateful_set: StatefulSet) -> bool:
     """Whether the pod is known to have an earlier template."""
     newest = stateful_set.update_revision
     return bool(newest and pod.revision) and pod.revision != newest
+
+
+def is_replaced_in_place(observed: Observation) -> bool:
+    """Whether the manifest suggests a replacement in place, and not the vendor's runbook."""
+    stateful_set, container = observed.stateful_set, observed.container.name
+    if is_of_runbook(stateful_set, "kube-etcd") or not container:
+        return False
+    return not why_not_in_place(stateful_set, container, observed.config_maps)
 
 
 def waits_in_order(observed: Observation) -> bool:

@@ -21,6 +21,7 @@ from replace_etcd.diagnosis.evidence.quoting import quoted
 from replace_etcd.kubernetes.kubectl_commands import kubectl
 from replace_etcd.kubernetes.objects import Container, ContainerStatus, Pod
 from replace_etcd.kubernetes.shapes import probes
+from replace_etcd.kubernetes.shapes.container_options import etcd_options
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.observation.replica import BACK_OFF
 from replace_etcd.observation.value import Logs, MemberEvidence
@@ -28,6 +29,10 @@ from replace_etcd.observation.value import Logs, MemberEvidence
 UNREADY_FOR = timedelta(seconds=30)
 """A pod that has just started needs some periods of its probe."""
 TO_METRICS_PORT = "let the {probe} of container {container} ask a plain HTTP URL of --listen-metrics-urls"
+DISTRUSTS = "does not trust etcd's certificate"
+GIVE_AUTHORITY = (
+    "give the {probe} of container {container} the authority of etcd's certificate, as with --cacert"
+)
 NO_CERTIFICATE = "the kubelet has no client certificate"
 OF_KUBELETS_REQUEST = re.compile(
     r"tls: (certificate required|bad certificate|client didn't provide a certificate)"
@@ -119,6 +124,9 @@ def _probe_of_etcd(member: MemberEvidence) -> Unready | None:
     probe, said = _failing_probe(member, member.container_status)
     if not said:
         return None
+    if lacks_authority(member.own_container, probe, said):
+        remedy = Remedy.of(GIVE_AUTHORITY.format(probe=probe, container=member.container))
+        return Unready(f"serves, but its {probe} {DISTRUSTS}", [quoted(said)], remedy)
     remedy = Remedy.of(f"fix the quoted error of the {probe} of container {member.container}")
     tls_errors = (said, rejection_of_probe(member.own_container, probe, said, member.logs.current))
     if not member.own_container.probe(probe).runs_command and any(
@@ -127,6 +135,15 @@ def _probe_of_etcd(member: MemberEvidence) -> Unready | None:
         action = TO_METRICS_PORT.format(probe=probe, container=member.container)
         remedy = Remedy.of(action, why=NO_CERTIFICATE)
     return Unready(f"fails its {probe} although it serves", [quoted(said)], remedy)
+
+
+def lacks_authority(container: Container, probe: str, said: str) -> bool:
+    """Whether the probe's client has rejected etcd's certificate, and nothing gives that client an authority."""
+    inputs = " ".join([*container.probe(probe).command, *container.env_values])
+    is_given = re.search(r"(?i)cacert|TRUSTED_CA", inputs) or etcd_options(container).stated(
+        "trusted-ca-file"
+    )
+    return "signed by unknown authority" in said and not is_given
 
 
 def rejection_of_probe(container: Container, name: str, said: str, log: str) -> str:

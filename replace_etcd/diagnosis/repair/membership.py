@@ -7,6 +7,7 @@ people to a restore, which loses writes.
 
 import re
 from collections.abc import Mapping
+from itertools import count, takewhile
 from urllib.parse import urlsplit
 
 from replace_etcd.diagnosis.changes.safe_start import before_a_start
@@ -18,7 +19,7 @@ from replace_etcd.kubernetes.objects import Container, StatefulSet
 from replace_etcd.kubernetes.ordinals import ordinal_of
 from replace_etcd.kubernetes.shapes import probes
 from replace_etcd.kubernetes.shapes.config_maps import spec_as_started
-from replace_etcd.kubernetes.shapes.container_options import etcd_options
+from replace_etcd.kubernetes.shapes.container_options import etcd_options, likely_option
 from replace_etcd.kubernetes.shapes.etcd_options import DEFAULT_PEER_URL, UNKNOWN
 from replace_etcd.kubernetes.shapes.etcdctl_access import LOOPBACK
 from replace_etcd.kubernetes.shapes.known_shapes import accepts_learners
@@ -94,6 +95,14 @@ def remedy_to_scale(namespace: str, stateful_set: str, size: int) -> Remedy:
     """Return the command that undoes a scale-down."""
     scale = kubectl(namespace, "scale", "statefulset", stateful_set, f"--replicas={size}")
     return Remedy.of("scale the StatefulSet back, which restarts no pod", scale)
+
+
+def names_without_replica(observed: Observation) -> list[str]:
+    """Return the pods that `--initial-cluster` lists, and that the StatefulSet would have with more replicas."""
+    entries = likely_option(observed.container, "initial-cluster").split(",")
+    named = {word for entry in entries for word in re.findall(r"^[^=]+|(?<=//)[^.:]+", entry.strip())}
+    after = observed.stateful_set.first_ordinal + len(observed.members)
+    return [*takewhile(named.__contains__, (f"{observed.name}-{ordinal}" for ordinal in count(after)))]
 
 
 def former_size(observed: Observation) -> int:

@@ -9,7 +9,7 @@ import re
 
 from replace_etcd.diagnosis.changes.earlier_data import Moved, moved_directory
 from replace_etcd.diagnosis.changes.of_template import Change
-from replace_etcd.diagnosis.evidence.etcd_log import last_error
+from replace_etcd.diagnosis.evidence.etcd_log import last_error, logged_revision
 from replace_etcd.diagnosis.evidence.etcd_messages import NOBODY_TO_JOIN
 from replace_etcd.diagnosis.evidence.pod import has_failed_probes
 from replace_etcd.kubernetes.objects import NotFound, StatefulSet
@@ -23,7 +23,7 @@ from replace_etcd.models.repair import Edit, Repair
 from replace_etcd.observation.value import MemberEvidence, Observation
 
 NEVER_FORMED = (
-    "No member has found data, so they would form an empty cluster. That is right only for a new etcd."
+    "No member has found keys, so they would form an empty cluster. That is right only for a new etcd."
 )
 IF_IT_HAD_DATA = (
     "if etcd did hold data, look for that data instead, or restore a snapshot (recover --from-snapshot)"
@@ -39,7 +39,8 @@ def has_no_history(member: MemberEvidence) -> bool:
     if member.never_had_volume:
         return True
     log = member.logs.current
-    if member.status or _HAS_SERVED.search(member.logs.previous + log):
+    is_restored = logged_revision(log) > 1  # the log of a restored snapshot has term 1, too
+    if member.status or is_restored or _HAS_SERVED.search(member.logs.previous + log):
         return False
     terms = set(_ELECTION.findall(log))
     starts = _AT_START.findall(member.logs.previous + log)

@@ -38,6 +38,12 @@ def etcd_options(container: Container) -> EtcdOptions:
     return observed or in_manifest(container)
 
 
+def likely_option(container: Container, name: str) -> str:
+    """Return an option; if that is unknown, the variable which a script may pass on. Only a trial may rest on this."""
+    value = etcd_options(container).get(name)
+    return (container.env_values.get(variable_of(name)) or "") if value is UNKNOWN else value
+
+
 def in_manifest(container: Container) -> EtcdOptions:
     """Return what the container's spec shows. An option that a Secret or an unread ConfigMap may set is unknown."""
     arguments = _arguments(container)

@@ -1,22 +1,26 @@
 """Determines the endpoint and the TLS files with which `etcdctl` reaches etcd inside its container; no I/O.
 
 The worker's settings take precedence. Values that they do not set come from the container: from its `ETCDCTL_*`
-variables, from a probe that runs `etcdctl`, and from etcd's own options.
+variables, from a probe that runs `etcdctl`, and from etcd's own options. The vendor's documented files and endpoint
+apply only to the vendor's container.
 """
 
+import posixpath
 import re
 from collections.abc import Collection, Iterator
 from urllib.parse import urlsplit
 
 from replace_etcd.kubernetes.objects import Container, EnvVar, Object
-from replace_etcd.kubernetes.shapes.container_options import etcd_options
+from replace_etcd.kubernetes.shapes.container_options import etcd_options, likely_option
 from replace_etcd.kubernetes.shapes.known_shapes import has_start_scripts
-from replace_etcd.kubernetes.shapes.pod_template import expand
+from replace_etcd.kubernetes.shapes.pod_template import expand, mount_of_file
 from replace_etcd.models.target import EtcdctlAccess
 from replace_etcd.settings import Settings
 
 POD = "{pod}"
 DOCUMENTED = {"cacert": "etcdCA.crt", "cert": "etcd.crt", "key": "etcd.key"}
+AUTHORITIES = ("ca.crt", "ca.pem")
+"""The usual names of the authority's file beside a certificate."""
 WITHOUT_TLS = dict.fromkeys(DOCUMENTED, "")
 OF_ETCD = {"cacert": "trusted-ca-file", "cert": "cert-file", "key": "key-file"}
 OF_PEERS = {name: f"peer-{flag}" for name, flag in OF_ETCD.items()}
@@ -64,19 +68,53 @@ def accesses(container: Container, settings: Settings, namespace: str) -> list[E
     update: Object = {"clear": _variables(container, TYPED), "logs_in_as_root": logs_in_as_root}
     update["by_shell"] = has_start_scripts(container)
     files: list[dict[str, str]] = [{}]
+    endpoints = list(dict.fromkeys(_endpoints(container, namespace)))
     if "certificates_directory" not in settings.model_fields_set:
         own = _files(container, settings, namespace)
         files = [own, *_files_of_peers(container, own, namespace)]
+        if not _is_of_vendor(container, own, settings):
+            named = {name: getattr(settings, SETTINGS[name]) or "" for name in DOCUMENTED}
+            files = [found for each in files for found in _with_authority(named | each, container, namespace)]
+            endpoints = endpoints or _on_client_port(container, has_files=any(files[0].values()))
         if not own and _serves_without_tls(container, namespace):
             files = [WITHOUT_TLS]
         elif not own and etcd_options(container).is_on("auto-tls"):
             files, update["skips_verification"] = [WITHOUT_TLS], True
             update["clear"] = _variables(container, (*TYPED, *SKIP_VERIFY))
-    endpoints = list(dict.fromkeys(_endpoints(container, namespace)))
     if "client_endpoint" in settings.model_fields_set or not endpoints:
         endpoints = [settings.client_endpoint]
     choices = [{**update, **each, "endpoint": endpoint} for each in files for endpoint in endpoints]
     return [documented.model_copy(update=choice) for choice in choices]
+
+
+def _is_of_vendor(container: Container, own: dict[str, str], settings: Settings) -> bool:
+    is_mounted = mount_of_file(container, f"{settings.certificates_directory}/{DOCUMENTED['cacert']}")
+    return bool(is_mounted) or (container.name == settings.container and not own)
+
+
+def _with_authority(files: dict[str, str], container: Container, namespace: str) -> list[dict[str, str]]:
+    """With one-way TLS, no option names the authority. It may lie beside the server's certificate.
+
+    That certificate itself comes last: it always exists, but verifies only the members that share it.
+    """
+    server = option_in_any_pod(container, "cert-file", namespace, likely=True)
+    if files["cacert"] or not server or "$" in server:
+        return [files]
+    beside = [posixpath.join(posixpath.dirname(server), name) for name in AUTHORITIES]
+    return [files | {"cacert": authority} for authority in (*beside, server)]
+
+
+def has_guessed_authority(access: EtcdctlAccess, container: Container) -> bool:
+    """Whether the authority is a file that nothing names, so that an error about that file is no finding."""
+    is_named = any(source.get("cacert") for source in _sources(container))
+    return posixpath.basename(access.cacert) in AUTHORITIES and not is_named
+
+
+def _on_client_port(container: Container, *, has_files: bool) -> list[str]:
+    """Return both schemes on the container's client port, for a container that shows no URL."""
+    port = next((port.container_port for port in container.ports if "client" in port.name), 2379)
+    schemes = ("https", "http") if has_files else ("http", "https")
+    return [f"{scheme}://{LOOPBACK[0]}:{port}" for scheme in schemes]
 
 
 def without_env(access: EtcdctlAccess, container: Container, seen: Collection[str] = ()) -> EtcdctlAccess:
@@ -119,9 +157,10 @@ def password_file(container: Container) -> str:
     return next(filter(None, files), "")
 
 
-def option_in_any_pod(container: Container, name: str, namespace: str) -> str:
+def option_in_any_pod(container: Container, name: str, namespace: str, *, likely: bool = False) -> str:
     """Return an option of etcd with its variables expanded, and `POD` for the pod's name; empty if it is not stated."""
-    return expand(etcd_options(container).stated(name), container, POD, namespace)
+    value = likely_option(container, name) if likely else etcd_options(container).stated(name)
+    return expand(value, container, POD, namespace)
 
 
 def _files_of_peers(container: Container, own: dict[str, str], namespace: str) -> list[dict[str, str]]:
@@ -158,7 +197,7 @@ def _sources(container: Container) -> Iterator[dict[str, str | None]]:
     for probe in (container.readiness_probe, container.liveness_probe, container.startup_probe):
         if "etcdctl" in (command := " ".join(probe.command)):
             yield dict(reversed(_FILE_OF_PROBE.findall(command)))
-    yield {name: etcd_options(container).stated(flag) for name, flag in OF_ETCD.items()}
+    yield {name: likely_option(container, flag) for name, flag in OF_ETCD.items()}
 
 
 def _endpoints(container: Container, namespace: str) -> Iterator[str]:
@@ -167,11 +206,11 @@ def _endpoints(container: Container, namespace: str) -> Iterator[str]:
     local = [url for url in listens if url.hostname in (*UNSPECIFIED, *LOOPBACK)]
     for host in LOOPBACK[:2]:
         yield from (f"{url.scheme}://{host}:{url.port or 2379}" for url in local)
-    if stated := etcd_options(container).listed("listen-client-urls"):
+    if stated := likely_option(container, "listen-client-urls").partition(",")[0].strip():
         # A URL without the pod's name may be a Service for all members.
         advertised = [url for url in _urls(container, "advertise-client-urls", namespace) if POD in url]
         yield from advertised
-        if not (local or advertised) and (found := _SCHEME_AND_PORT.fullmatch(stated[0])):
+        if not (local or advertised) and (found := _SCHEME_AND_PORT.fullmatch(stated)):
             yield f"{found[1]}://{POD}:{found[2]}"  # in a pod, its name resolves to its address
 
 
@@ -180,14 +219,14 @@ def _serves_without_tls(container: Container, namespace: str) -> bool:
     urls = [
         url
         for name in names
-        for url in option_in_any_pod(container, name, namespace).split(",")
+        for url in option_in_any_pod(container, name, namespace, likely=True).split(",")
         if url.startswith("http")
     ]
     return bool(urls) and all(url.startswith("http://") for url in urls)
 
 
 def _urls(container: Container, name: str, namespace: str) -> list[str]:
-    urls = option_in_any_pod(container, name, namespace).split(",")
+    urls = option_in_any_pod(container, name, namespace, likely=True).split(",")
     return [url for url in urls if _URL.fullmatch(url)]
 
 

@@ -13,6 +13,7 @@ from replace_etcd.models.plan import Check
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.observation.value import MemberEvidence
 from replace_etcd.preflight.facts import Judged, Manifest, Members, ReplacedMember, Resumption
+from replace_etcd.preflight.members.move import has_claim
 from replace_etcd.preflight.procedure import PlannedProcedure
 
 SILENT = "the failed member is silent"
@@ -59,9 +60,18 @@ def check_silence(
 
 
 def check_cause(
-    manifest: Manifest, members: Members, replica: str, resumption: Resumption, *, may_move: bool = False
+    manifest: Manifest,
+    members: Members,
+    replica: str,
+    resumption: Resumption,
+    *,
+    may_move: bool = False,
+    is_named: bool = False,
 ) -> list[Check]:
-    """Refuse if the data may be intact and a new member would fail in the same way. After the removal, only warn."""
+    """Refuse if the data may be intact and a new member would fail in the same way. After the removal, only warn.
+
+    A wipe may cure a full volume. That is left to a person, who names the replica (`is_named`).
+    """
     failed = members.diagnosis.of(replica)
     if failed is None:
         return []
@@ -74,6 +84,8 @@ def check_cause(
         verdict = Check.ok(NAME, f"{failed}, which is expected during an unfinished replacement")
     elif may_move and is_cured_by_move(members.observed.member(replica), failed.cause):
         verdict = Check.ok(NAME, f"{failed}, so the member needs a new volume")
+    elif is_named and failed.cause is Cause.VOLUME_FULL and has_claim(manifest, replica):
+        verdict = Check.ok(NAME, f"{failed}; the room after the wipe is measured before the removal")
     else:
         which = {"user_cluster": manifest.namespace}
         remedy = with_offer(failed.remedy or NOT_REACHED, members.observed, members.diagnosis, which)

@@ -101,7 +101,12 @@ async def confirm_silence(
             return Silence(members, [attempt.refusal_for("check silence", error)], since)
         members, checks = cause.check_silence(procedure, members, etcd.replaced, probes)
     checks += cause.check_cause(
-        etcd.manifest, members, replica, etcd.resumption, may_move=etcd.replaced.may_move
+        etcd.manifest,
+        members,
+        replica,
+        etcd.resumption,
+        may_move=etcd.replaced.may_move,
+        is_named=bool(attempt.request.failed_replica) and not attempt.request.only_if_failed,
     )
     return Silence(
         members, checks, since, cause.diagnosis_for_plan(members.diagnosis, replica, etcd.resumption)

@@ -10,14 +10,13 @@ matches no advertised URL of its pod. A *renaming* lists the old and the new URL
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass
-from typing import Self
 from urllib.parse import urlsplit
 
 from replace_etcd.etcd.etcdctl import is_address, version_tuple
 from replace_etcd.etcd.quorum import quorum
 from replace_etcd.kubernetes.edits.stateful_set import has_other_revision
 from replace_etcd.kubernetes.objects import StatefulSet
+from replace_etcd.kubernetes.shapes.dns_names import DnsNames, scheme_and_port
 from replace_etcd.models.plan import Check
 from replace_etcd.models.recovery import PeerUrlChange, RecoveryTarget, Renaming
 from replace_etcd.models.remedy import Remedy
@@ -30,52 +29,6 @@ Listed = Mapping[str, tuple[str, str]]
 def renaming_of(target: RecoveryTarget) -> Renaming:
     """Return the target's renaming; an empty one if no peer URL changes."""
     return target.renaming or Renaming(changes=[])
-
-
-@dataclass(frozen=True)
-class DnsNames:
-    """The DNS names of a StatefulSet's pods: `POD.SERVICE.NAMESPACE.svc.DOMAIN`, or a beginning of that."""
-
-    service: str
-    namespace: str
-
-    @classmethod
-    def of(cls, stateful_set: StatefulSet) -> Self:
-        """Return the names that the pods have now."""
-        return cls(stateful_set.service_name, stateful_set.namespace)
-
-    def is_same_host(self, url: str, other: str) -> bool:
-        """Whether two URLs name the same host for a pod of this namespace, as `a.etcd` and `a.etcd.NAMESPACE` do."""
-        return all(a == b for a, b in zip(self._labels(url), self._labels(other), strict=False))
-
-    def reaches(self, listed: str, advertised: str) -> bool:
-        """Whether one of the listed URLs is one of the advertised URLs."""
-        pairs = ((old, new) for old in listed.split(",") for new in advertised.split(","))
-        return any(
-            _scheme_and_port(old) == _scheme_and_port(new) and self.is_same_host(old, new)
-            for old, new in pairs
-        )
-
-    def is_of_other_pod(self, url: str, pod: str) -> bool:
-        """Whether the URL has the full name of a pod, and that is not this pod."""
-        labels = self._labels(url)
-        return labels[3:4] == ["svc"] and labels[:3] != [pod, self.service, self.namespace]
-
-    def moved_to(self, url: str, pod: str) -> str:
-        """If the URL names another pod, return it with this pod's DNS name instead. Return any other URL unchanged."""
-        if not self.is_of_other_pod(url, pod):
-            return url
-        return url.replace(".".join(self._labels(url)[:3]), f"{pod}.{self.service}.{self.namespace}", 1)
-
-    def _labels(self, url: str) -> list[str]:
-        """Return the DNS labels of the first URL's host; a short name gets this namespace appended."""
-        labels = (urlsplit(url.partition(",")[0]).hostname or "").rstrip(".").split(".")
-        return labels if len(labels) > 2 else [*labels, self.namespace]
-
-
-def _scheme_and_port(url: str) -> tuple[str, str]:
-    parts = urlsplit(url)
-    return parts.scheme, parts.netloc.rpartition(":")[2]
 
 
 def changes_of(advertised: Mapping[str, str], listed: Listed, names: DnsNames) -> list[PeerUrlChange]:
@@ -157,8 +110,8 @@ def _has_left_old_url(change: PeerUrlChange, observed: Observation, names: DnsNa
 
     A member with data ignores the advertised URL, so that flag may be wrong while the listed URL works.
     """
-    listeners = [*map(_scheme_and_port, observed.option_of(change.pod, "listen-peer-urls").split(","))]
-    old, new = (_scheme_and_port(urls.partition(",")[0]) for urls in (change.old, change.new))
+    listeners = [*map(scheme_and_port, observed.option_of(change.pod, "listen-peer-urls").split(","))]
+    old, new = (scheme_and_port(urls.partition(",")[0]) for urls in (change.old, change.new))
     return new in listeners and (old not in listeners or names.is_of_other_pod(change.old, change.pod))
 
 

@@ -12,11 +12,12 @@ from replace_etcd.etcd.client import EtcdClient
 from replace_etcd.etcd.command_results import answer_of
 from replace_etcd.etcd.etcdctl import MemberStatus
 from replace_etcd.etcd.quorum import quorum
+from replace_etcd.kubernetes.shapes.dns_names import DnsNames
 from replace_etcd.models.recovery import RecoveryTarget, Renaming
 from replace_etcd.observation.originals import originals_at
 from replace_etcd.recovery.answers import ANSWER_SECONDS, with_quorum
 from replace_etcd.recovery.etcd_files.replays import DataFiles
-from replace_etcd.recovery.peer_urls.plan import DnsNames, Listed, changes_of
+from replace_etcd.recovery.peer_urls.plan import Listed, changes_of
 from replace_etcd.recovery.restore import ranking
 from replace_etcd.recovery.restore.examination import Examination
 from replace_etcd.recovery.volumes.files import read_databases, read_identity

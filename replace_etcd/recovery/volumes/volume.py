@@ -37,6 +37,7 @@ from replace_etcd.kubernetes.pods.wipe import DELETE_KEPT_DATA
 from replace_etcd.kubernetes.shapes.known_shapes import MEMBER_ID_FILE, REMOVAL_MARKER
 from replace_etcd.models.errors import CommandFailed, NotStarted, OutcomeUnknown, PreconditionFailed
 from replace_etcd.models.failure import Failure
+from replace_etcd.models.in_words import size_in_words
 from replace_etcd.models.kept_data import KeptDirectory
 from replace_etcd.models.recovery import RecoveryMember, RecoveryTarget
 from replace_etcd.models.remedy import Remedy
@@ -45,7 +46,7 @@ from replace_etcd.recovery.etcd_files.database import File, in_blocks
 from replace_etcd.recovery.volumes.pod import ETCD, SHELL, recovery_pod_name
 from replace_etcd.runtime.gather import gather
 from replace_etcd.runtime.read_time import seconds_to_read
-from replace_etcd.snapshot.file import free_bytes, mebibytes, space_needed
+from replace_etcd.snapshot.file import free_bytes, space_needed
 from replace_etcd.snapshot.room import WITHOUT_LIMIT, scratch_limit
 from replace_etcd.snapshot.transfer import (
     UNLIMITED_SECONDS,
@@ -361,7 +362,7 @@ class MemberVolume:
         self, path: str, offset: int, size: int, chunks: AsyncIterator[bytes], meter: Meter | None = None
     ) -> None:
         command = self._script(WRITE, path, str(offset), str(size))
-        words = f"sending {mebibytes(size)} to the recovery Pod of {self.member.pod}"
+        words = f"sending {size_in_words(size)} to the recovery Pod of {self.member.pod}"
         with reporting(meter.read if meter else words):
             answer = await self._cluster.feed(
                 *self._place, SHELL, command, chunks, seconds=self.seconds_for_data
@@ -430,7 +431,7 @@ class MemberVolume:
         if free < (needed := space_needed(size)):
             is_limited = directory != DATA and 0 < self._scratch_limit < needed
             raise PreconditionFailed(
-                f"{place} has {mebibytes(free)} free, but the recovery needs {mebibytes(needed)} there",
+                f"{place} has {size_in_words(free)} free, but the recovery needs {size_in_words(needed)} there",
                 remedies=[WITHOUT_LIMIT] if is_limited else [],
             )
 

@@ -80,8 +80,8 @@ async def test_only_copy_of_a_history_is_shown_by_a_recovery_and_stops_a_replace
         assert "remove_member" not in [step.name for step in stopped.steps]
         assert ("1 key (" in stopped.situation.cause, "10 keys (" in stopped.situation.cause) == (True, True)
         _, status, _ = await product.run_cli("status", NAMESPACE)
-        recovery, replacement, _diagnose = command_lines(status)
-        assert [recovery, replacement] == stopped.situation.remedy[0].commands
+        replacement, recovery, _diagnose = command_lines(status)
+        assert [replacement, recovery] == stopped.situation.remedy[0].commands
         assert recovery.endswith(f"--source {FIRST}")
 
         files = await product.lab.files()

@@ -64,7 +64,7 @@ async def test_the_majority_is_chosen_and_the_kept_data_is_brought_back(tmp_path
         refused = await product.result(await product.start())
         assert (refused.outcome, [each.commands for each in refused.plan.refusals]) == ("refused", [choices])
 
-        result = await typed(product, choices[1])
+        result = await typed(product, choices[0])
         assert result.outcome == "replaced", result.reason
         await assert_all_have(product, HEARTBEATS)
 
@@ -78,7 +78,7 @@ async def test_the_majority_is_chosen_and_the_kept_data_is_brought_back(tmp_path
 @IN_ALL
 async def test_the_member_outside_is_chosen_and_the_majoritys_data_is_brought_back(tmp_path):
     async with lab(tmp_path) as product:
-        result = await typed(product, (await split(product))[0])
+        result = await typed(product, (await split(product))[1])
         assert result.outcome == "recovered", result.reason
         await assert_all_have(product, ROUTES)
 
@@ -109,7 +109,7 @@ async def test_two_of_five_outside_are_replaced_by_one_choice(tmp_path):
         await write(product, THIRD, "real")
         for pod in (FIRST, SECOND):
             await split_off(product, pod, [f"of-{pod}"])
-        *recoveries, replacement = (await when(product, has_next("decide", failed=2)))["next"]["commands"]
+        replacement, *recoveries = (await when(product, has_next("decide", failed=2)))["next"]["commands"]
         assert [each.rpartition(" ")[2] for each in recoveries] == [FIRST, SECOND]
         result = await typed(product, f"{replacement} --procedure in-place")
         assert result.outcome == "replaced", result.reason
@@ -131,7 +131,7 @@ async def test_the_volume_of_a_further_member_stops_the_run_before_any_removal(t
         assert (stopped.outcome, await product.members(THIRD)) == ("rolled_back", members), stopped.reason
         assert f"{SECOND} has data that the survivors lack" in stopped.situation.cause
 
-        result = await typed(product, stopped.situation.remedy[0].commands[0])
+        result = await typed(product, stopped.situation.remedy[0].commands[1])
         assert result.outcome == "recovered", result.reason
         await assert_all_have(product, ROUTES)
 

@@ -371,7 +371,6 @@ def test_unknown_cause_comes_with_changes_warnings_and_what_is_ruled_out():
     )
     diagnosis = assess(replace(observed, changed_at=changed_at))
     assert diagnosis.lines == [
-        "The cause is not known.",
         "etcd-2 crashes with an unrecognized error.",
         "`the moon is full`",
         "What has changed:",
@@ -384,7 +383,7 @@ def test_unknown_cause_comes_with_changes_warnings_and_what_is_ruled_out():
         "Ruled out: a lost node, a kill for memory or by a probe, a known message about damaged data,"
         " a warning of a slow disk.",
         "The other two are healthy. A replacement may cure this. The old data is kept until the new member is a"
-        " voter. Restart no member that serves, and change nothing that starts a rollout.",
+        " voter. Restart no member that serves, not even by a rollout.",
     ]
     assert (diagnosis.failed[0].cause, diagnosis.failed[0].is_symptom) == (Cause.UNKNOWN_ERROR, True)
 

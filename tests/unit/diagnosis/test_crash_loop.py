@@ -111,7 +111,6 @@ def test_phase_of_a_slow_loop_changes_neither_cause_nor_advice(member, log, seco
     [
         restarted(in_loop(GIVES_UP), 80, "INFO preparing\n"),
         restarted(in_loop(GIVES_UP), 40, "INFO preparing\n" + OPENING),
-        restarted(in_loop(GIVES_UP), 40, "INFO preparing\n") | {"restarts": 1},
         restarted(in_loop(SERVED + line("fatal", "the moon is full")), 40, OPENING),
         restarted(in_loop(line("fatal", "the moon is full"), lasted=86400), 40, OPENING),
         restarted(
@@ -132,17 +131,16 @@ def test_run_that_gets_further_than_the_last_is_judged_by_itself(member):
             "cp: cannot stat '/seed'",
         ),
         ("ERROR first\nError: second\n[info] cleaning up after the error\n", "Error: second"),
-        ("INFO preparing\nthe moon is full\nINFO tidying up\n", "the moon is full"),
     ],
 )
 def test_last_error_of_a_script_is_quoted(log, error):
-    assert diagnosis_with(in_loop(log)).causes[1].evidence == [f"`{error}`", "exit code 1"]
+    assert diagnosis_with(in_loop(log)).causes[0].evidence == [f"`{error}`", "exit code 1"]
 
 
 def test_progress_of_a_script_is_not_called_an_error():
     diagnosis = diagnosis_with(in_loop("INFO preparing\nINFO tidying up\n"))
     assert "INFO tidying up" in diagnosis.summary
-    assert diagnosis.next.remedy.advice.steps[1].text.startswith("read the log of etcd-1")
+    assert diagnosis.summary.startswith("The cause is not known.")
 
 
 @pytest.mark.parametrize("is_running", [False, True])

@@ -41,7 +41,7 @@ def test_only_a_member_with_a_lower_revision_is_replaced_unasked(revisions, caus
 
 def test_member_with_a_higher_revision_is_replaced_once_a_person_has_chosen_the_majority():
     observed = with_revisions(46, 51, 46)
-    recover, start = assess(observed).next.remedy.commands
+    start, recover = assess(observed).next.remedy.commands
     assert ("--source etcd-1" in recover, "--source etcd-0" in start) == (True, True)
     assert assess(replace(observed, given_up=frozenset(observed.statuses))).next.kind is ActionKind.REPLACE
 

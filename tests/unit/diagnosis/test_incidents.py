@@ -51,7 +51,7 @@ VERBS = (
         "start",
         "stop",
     ),
-    *("suspend", "take", "uncordon", "use", "wait", "correct", "fix"),
+    *("suspend", "take", "uncordon", "use", "wait", "correct", "fix", "move"),
 )
 
 

@@ -53,6 +53,19 @@ def test_no_move_is_offered_while_another_member_has_failed(others):
     assert "--new-volume" not in str(advice("damaged", *others, **crash("no space left on device")))
 
 
+def test_full_volume_gets_a_replacement_that_measures_the_room():
+    remedy = advice("damaged", **crash("write /data/0.tmp: no space left on device"))
+    assert remedy.commands[0].endswith("start --user-cluster tenant --stateful-set etcd --replica etcd-1")
+    assert "if the room is not enough, expand the volume" in remedy.afterwards
+
+
+@pytest.mark.parametrize("fate", ["damaged", "removed"])
+def test_move_comes_first_if_the_directory_is_gone(fate):
+    event = ex.event("FailedMount", 'MountVolume.NewMounter initialization failed: path "/d" does not exist')
+    pod = ex.pod({"waiting": {"reason": "ContainerCreating"}}, restarts=0)
+    assert advice(fate, pod=pod, events=[event], logs=Logs()).commands[0].endswith(OFFER)
+
+
 def test_a_tolerated_taint_is_no_reason_to_move():
     pod = ex.pod(ex.BACK_OFF, {"exitCode": 1})
     pod["spec"]["tolerations"] = [{"key": "retired", "value": "yes"}]

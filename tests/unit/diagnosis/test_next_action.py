@@ -183,7 +183,7 @@ def test_start_refuses_with_one_command_for_each_choice_and_accepts_its_own(fate
     action = assess(observed, procedure=procedure_for(in_place=True)).next
     recoveries = [f"replace-etcd recover {ETCD} {pod}" for pod in outsiders]
     assert action.kind is ActionKind.DECIDE
-    assert action.remedy.commands == [*recoveries, f"replace-etcd start {ETCD} {survivor}"]
+    assert action.remedy.commands == [f"replace-etcd start {ETCD} {survivor}", *recoveries]
     assert f"{outsiders[-1]} (50 keys) and the majority (1 key)" in action.remedy.sentence
     (refusal,) = refusals_of_start(observed, in_place=True)
     assert refusal.remedy == str(action.remedy)

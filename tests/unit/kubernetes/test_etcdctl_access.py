@@ -6,7 +6,7 @@ from activities.data_directory import belongs_to_member
 from replace_etcd.etcd.etcdctl import etcdctl
 from replace_etcd.kubernetes.objects import Container, Pod
 from replace_etcd.kubernetes.shapes.certificate_volumes import certificate_volumes, secrets_of
-from replace_etcd.kubernetes.shapes.etcdctl_access import accesses, documented_access
+from replace_etcd.kubernetes.shapes.etcdctl_access import accesses, documented_access, has_guessed_authority
 from replace_etcd.settings import Settings
 
 FLAGS = ["--trusted-ca-file=/tls/ca.pem", "--cert-file=/tls/server.pem", "--key-file=/tls/server-key.pem"]
@@ -24,8 +24,9 @@ def first(found, **settings):
     return accesses(found, Settings(**settings), "space")[0]
 
 
-def test_a_container_without_options_gets_the_vendor_s_documented_access():
-    assert first(container()) == documented_access(Settings())
+@pytest.mark.parametrize("fields", [{"name": "kube-etcd"}, {"volumeMounts": [{"mountPath": VENDORS}]}])
+def test_the_vendor_s_container_without_options_gets_the_documented_access(fields):
+    assert first(container(**fields)) == documented_access(Settings())
     assert documented_access(Settings()).key == f"{VENDORS}/etcd.key"
 
 
@@ -64,7 +65,7 @@ PROBE = {
         ),
         (container(*FLAGS), {"certificate_file": "/mine.crt"}, "/mine.crt"),
         (container(*FLAGS), {"certificates_directory": "/mine"}, "/mine/etcd.crt"),
-        (container("--cert-file=/tls/without-key.pem"), {}, f"{VENDORS}/etcd.crt"),
+        (container("--cert-file=/tls/without-key.pem"), {}, ""),
     ],
 )
 def test_files_come_from_settings_variables_probes_and_flags_in_this_order(found, settings, cert):
@@ -107,3 +108,25 @@ def test_a_wal_file_identifies_its_member():
     log = bytes.fromhex("1a1508effb9fceeac2dcaa171082a0f3c0dedfe2a3c001000e")
     assert belongs_to_member(log, "17557216a9c7fdef")
     assert not belongs_to_member(log, "17557216a9c7fdee")
+
+
+ONE_WAY = {"ETCD_CERT_FILE": "/certs/tls.crt", "ETCD_KEY_FILE": "/certs/tls.key"}
+SCRIPT = ["sh", "-c", "prepare; exec etcd"]
+
+
+@pytest.mark.parametrize("command", [["etcd"], SCRIPT])
+def test_with_one_way_tls_the_authority_lies_beside_the_certificate_or_is_that_certificate(command):
+    found = container(command=command, variables=ONE_WAY | {"ETCD_LISTEN_CLIENT_URLS": "https://127.0.0.1:7"})
+    candidates = [each for each in accesses(found, Settings(), "space") if "127.0.0.1" in each.endpoint]
+    assert [each.cacert for each in candidates] == ["/certs/ca.crt", "/certs/ca.pem", "/certs/tls.crt"]
+    assert [has_guessed_authority(each, found) for each in candidates] == [True, True, False]
+    assert {each.endpoint for each in candidates} == {"https://127.0.0.1:7"}
+
+
+def test_a_container_that_shows_nothing_is_asked_at_its_client_port_without_files():
+    found = accesses(
+        container(command=SCRIPT, ports=[{"name": "client", "containerPort": 7}]), Settings(), "space"
+    )
+    assert [(each.endpoint, each.cacert, each.cert) for each in found] == [
+        (f"{scheme}://127.0.0.1:7", "", "") for scheme in ("http", "https")
+    ]

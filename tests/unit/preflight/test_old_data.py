@@ -169,8 +169,8 @@ def test_the_run_stops_with_the_comparison_and_both_commands(relation, facts, er
     (remedy,) = told.remedy
     assert remedy.action.startswith("decide whose data is right")
     assert remedy.commands == [
-        f"replace-etcd recover {etcd} --source kube-etcd-1 --client-secret root",
         f"replace-etcd start {etcd} --source kube-etcd-0 --client-secret root --procedure in-place",
+        f"replace-etcd recover {etcd} --source kube-etcd-1 --client-secret root",
     ]
 
 
@@ -178,7 +178,7 @@ def test_the_choice_of_the_survivors_data_still_moves_the_member():
     with pytest.raises(PreconditionFailed) as raised:
         judged(Relation.ANOTHER, in_place=True, volume_to_leave="pv-1")
     (remedy,) = after(raised.value.failure).remedy
-    assert remedy.commands[-1].endswith("--source kube-etcd-0 --procedure in-place --new-volume")
+    assert remedy.commands[0].endswith("--source kube-etcd-0 --procedure in-place --new-volume")
 
 
 @pytest.mark.parametrize("has_room", [True, False])

@@ -1,0 +1,137 @@
+"""What `diagnose` quotes of a start script, and what it advises if the script does not start etcd."""
+
+from dataclasses import replace
+
+import pytest
+
+from replace_etcd.diagnosis.evidence.clues import NOT_KNOWN
+from replace_etcd.diagnosis.evidence.etcd_log import error_of_script
+from replace_etcd.diagnosis.evidence.quoting import LONGEST_QUOTE, quoted
+from replace_etcd.diagnosis.next_action import assess
+from replace_etcd.models.etcd_diagnosis import ActionKind
+from replace_etcd.observation.value import Logs
+from replace_etcd.runtime.shell_traces import Origin, without_traces
+from tests.unit.diagnosis import examples as ex
+from tests.unit.diagnosis.observations import observation
+
+HELP = "USAGE:\n" + "      --dial-timeout=2s\tfail if the connection is refused\n" * 56 + "See the manual.\n"
+NO_FILE = "cat: /disk/member_id: No such file or directory"
+EXITED = ex.pod(ex.BACK_OFF, {"exitCode": 1}, restarts=3)
+
+
+def with_scripts(*logs, pod=EXITED, revisions="aaa", script="exec etcd", replicas=None):
+    """An etcd with one pod for each log. A member without a log is healthy, and the template is revision `a`."""
+    observed = observation(["damaged" if log else "healthy" for log in logs])
+    members = []
+    for member, log, revision in zip(observed.members, logs, revisions, strict=False):
+        own = (pod if log else member.pod).with_metadata({"labels": {"controller-revision-hash": revision}})
+        own = own.with_container(own.container_spec("etcd").with_fields({"command": ["sh", "-c", script]}))
+        both = Logs("", log) if own.container("etcd").is_running else Logs(log, log)
+        members.append(replace(member, pod=own, logs=both if log else Logs()))
+    stateful_set = observed.stateful_set.with_fields({"status": {"updateRevision": "a"}})
+    stateful_set = stateful_set.with_fields(
+        {"spec": stateful_set["spec"] | {"replicas": replicas or len(logs)}}
+    )
+    return replace(observed, members=members[:replicas], stateful_set=stateful_set)
+
+
+@pytest.mark.parametrize(
+    ("log", "error"),
+    [
+        (f"starting\nError: unknown flag: --data-dir\n{HELP}", "Error: unknown flag: --data-dir"),
+        (f"{NO_FILE}\n" + "".join(f"cleaning step {n}\n" for n in range(99)), NO_FILE),
+        ('Traceback:\n  File "a", in error\nKeyError: name\n', "KeyError: name"),
+        ("start.sh: 4: PEERS: parameter not set\nbye\n", "start.sh: 4: PEERS: parameter not set"),
+        ("INFO no such file, so a new one is made\ngoodbye\n", ""),
+        (HELP, ""),
+    ],
+)
+def test_only_a_line_with_the_words_of_an_error_is_the_error(log, error):
+    assert error_of_script(log) == error
+
+
+@pytest.mark.parametrize("cut", [None, -3])
+def test_quote_has_only_the_error_of_a_json_line(cut):
+    cause = "tls: failed to verify certificate: x509: certificate signed by unknown authority"
+    line = ex.line("warn", "retrying " * 60, f'rpc error: desc = connection error: desc = "{cause}"').strip()
+    assert quoted(f"Readiness probe failed: {line[:cut]}").rstrip("`\\").endswith(f"failed: {cause}")
+
+
+def test_long_quote_keeps_its_end():
+    quote = quoted(f"first {'word ' * 200}last")
+    assert (quote[:6], quote[-5:], len(quote)) == ("`first", "last`", LONGEST_QUOTE + 2)
+
+
+def test_last_line_without_an_error_is_not_called_one():
+    diagnosis = assess(with_scripts("goodbye\nINFO tidying up\n"))
+    assert diagnosis.summary.startswith(NOT_KNOWN)
+    assert "the end of its log has `goodbye`" in diagnosis.summary
+    assert "quoted error" not in str(diagnosis.next.remedy)
+
+
+def test_quoted_error_is_not_called_an_unknown_cause():
+    assert NOT_KNOWN not in assess(with_scripts(NO_FILE)).summary
+
+
+@pytest.mark.parametrize("pod", [EXITED, ex.pod(ex.running(5), {"exitCode": 1}, restarts=1)])
+def test_script_that_fails_on_one_member_gets_a_replacement(pod):
+    diagnosis = assess(with_scripts("", NO_FILE, "", pod=pod))
+    assert (diagnosis.next.kind, diagnosis.next.remedy.action) == (ActionKind.REPLACE, "replace etcd-1")
+    assert NO_FILE in diagnosis.summary
+
+
+@pytest.mark.parametrize("revisions", ["bab", "bbb"])
+def test_script_of_another_template_gets_no_replacement(revisions):
+    assert assess(with_scripts("", NO_FILE, "", revisions=revisions)).next.kind is ActionKind.REPAIR
+
+
+@pytest.mark.parametrize("logs", [[NO_FILE], [NO_FILE] * 3])
+def test_no_recovery_is_offered_if_no_member_gets_past_the_script(logs):
+    remedy = str(assess(with_scripts(*logs)).next.remedy)
+    assert "recover" not in remedy
+    assert "may be intact" not in remedy
+
+
+@pytest.mark.parametrize(
+    ("script", "is_named"),
+    [
+        ("etcdctl member update", True),
+        ("etcdctl member add || etcdctl member update", True),
+        ("etcdctl member add", False),
+    ],
+)
+def test_script_that_needs_the_quorum_is_named_unless_it_may_lack_data(script, is_named):
+    log = "Error: context deadline exceeded\n"
+    diagnosis = assess(with_scripts("", log, log, script=script))
+    assert ("needs a quorum" in diagnosis.summary) is is_named
+    assert ("recover" not in str(diagnosis.next.remedy)) is is_named
+
+
+@pytest.mark.parametrize("pod", [EXITED, *(ex.pod(ex.running(age), restarts=0) for age in (5, 90))])
+def test_fewer_replicas_than_names_have_one_answer(pod):
+    observed = with_scripts(*["waiting for the peers\n"] * 3, pod=pod, replicas=2)
+    members = [replace(each, logs=Logs("waiting for the peers\n")) for each in observed.members]
+    assert (
+        assess(replace(observed, members=members)).next.remedy.action == "scale the StatefulSet to 3 replicas"
+    )
+
+
+def test_no_scaling_is_advised_whose_empty_pods_would_be_a_quorum():
+    assert "scale" not in str(assess(with_scripts(*[NO_FILE] * 3, replicas=1)).next.remedy)
+
+
+@pytest.mark.parametrize(
+    ("line", "shown"),
+    [
+        ("no address for zebra-1.zebra-headless.acme.svc.cluster.local", None),
+        ("getaddrinfo: filesystem is readonly, aborting", None),
+        ("cannot reach http://root:Zq7hunter@zebra.acme.svc:2379", "cannot reach ***"),
+        ("cannot reach zebra.acme.svc/Zq7hunter", "cannot reach ***"),
+    ],
+)
+def test_error_beside_a_secret_keeps_names_of_the_cluster(line, shown):
+    assert without_traces(line, Origin()) == (shown or line)
+
+
+def test_quote_with_a_hidden_word_says_where_to_read_it():
+    assert "kubectl logs shows the whole line" in assess(with_scripts("cannot reach ***\n")).summary
