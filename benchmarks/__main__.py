@@ -5,8 +5,9 @@ from __future__ import annotations
 import argparse
 import os
 import re
+from pathlib import Path
 
-from benchmarks import diagnose, drill, fleet, large_cluster, recovery, replacement, report, runbook
+from benchmarks import audit, diagnose, drill, fleet, large_cluster, recovery, replacement, report, runbook
 
 
 def arguments() -> argparse.Namespace:
@@ -46,6 +47,10 @@ def arguments() -> argparse.Namespace:
     diagnosis.add_argument(
         "--size", type=int, default=500, help="number of healthy etcd clusters, at least 2"
     )
+    large = parts.add_parser("audit", help="the commands and the pages of a large audit")
+    large.add_argument("--runs", type=int, default=20_000, help="number of runs in the audit")
+    large.add_argument("--database", choices=["sqlite", "postgresql"], default="sqlite")
+    large.add_argument("--other", type=Path, help="the program replace-etcd of another installation")
     parts.add_parser("report", help="generate the tables from the stored results")
     return parser.parse_args()
 
@@ -79,6 +84,8 @@ def main() -> None:
             fleet.run(asked.sizes, asked.qps, asked.activities)
         case "diagnose":
             diagnose.run(asked.runs, asked.size)
+        case "audit":
+            audit.run(asked.runs, asked.database, asked.other)
         case "report":
             report.run()
 

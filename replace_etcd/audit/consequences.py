@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 
-from replace_etcd.audit.effects.changes import changes_in
+from replace_etcd.audit.effects.changes import AuditedChanges
 from replace_etcd.audit.views import NOT_RECORDED, ReplacementDetails, StepView
 from replace_etcd.models.account import account_of
 from replace_etcd.models.audit import AuditEvent, EventKind
@@ -13,16 +13,14 @@ NOTHING = "nothing"
 MAY_LACK_STEPS = "the run has not recorded its own end, so the audit may lack its last steps"
 
 
-def changes_of(details: ReplacementDetails) -> list[str]:
+def changes_of(details: ReplacementDetails, changes: AuditedChanges) -> list[str]:
     """Return one line for each object that the run has changed, with its states from before to after the run."""
-    changes = changes_in(details)
     lines = [*changes.lines, *map(_in_words, changes.unknown_steps)]
     return [*lines, MAY_LACK_STEPS] if _may_lack_steps(details) else lines or [NOTHING]
 
 
-def losses_of(details: ReplacementDetails) -> list[str]:
+def losses_of(details: ReplacementDetails, changes: AuditedChanges) -> list[str]:
     """Return the data that exists nowhere any more. Data that is kept is no loss, even if etcd no longer serves it."""
-    changes = changes_in(details)
     unknown = [f"not known to this release, which has no step {each.name}" for each in changes.unknown_steps]
     losses = [*dict.fromkeys([*changes.lost, *unknown])]
     if _may_lack_steps(details):

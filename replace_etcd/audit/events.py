@@ -1,14 +1,15 @@
 """Appends audit events to the database with their hashes, and reads them back."""
 
-import json
 from collections.abc import Iterable, Sequence
 from datetime import UTC, datetime
 from itertools import groupby
 from operator import attrgetter
 
+from pydantic_core import from_json
 from sqlalchemy import ColumnElement, Connection, func, insert, select
 
 from replace_etcd.audit import chain
+from replace_etcd.audit.abridgement import for_summary
 from replace_etcd.audit.log import OF_THE_JANITOR
 from replace_etcd.audit.schema import events, heads, lock_appends
 from replace_etcd.models.audit import AuditEvent, EventKind
@@ -71,13 +72,13 @@ def rows_of_runs(
     return {run_id: [*of_run] for run_id, of_run in groupby(rows, attrgetter("run_id"))}
 
 
-def events_in(rows: Iterable[chain.Row]) -> list[AuditEvent]:
+def events_in(rows: Iterable[chain.Row], *, is_abridged: bool = False) -> list[AuditEvent]:
     """Read the events of one run, in the order in which they have happened.
 
     A reset delivers some of the events that the run has numbered late, and an import adds a run's last steps after the
     janitor's events.
     """
-    stored = sorted(map(_event, rows), key=_is_written_afterwards)
+    stored = sorted((_event(row, is_abridged) for row in rows), key=_is_written_afterwards)
     own = iter(sorted((event for event in stored if event.key.isdecimal()), key=lambda event: int(event.key)))
     return [next(own) if event.key.isdecimal() else event for event in stored]
 
@@ -86,9 +87,11 @@ def _is_written_afterwards(event: AuditEvent) -> bool:
     return OF_THE_JANITOR in event.key or event.key == EventKind.INTERRUPTED
 
 
-def _event(row: chain.Row) -> AuditEvent:
-    data = json.loads(row.body)
-    fields = row._asdict() | {ADMIN_CLUSTER: data.pop(ADMIN_CLUSTER, ""), "data": data}
+def _event(row: chain.Row, is_abridged: bool) -> AuditEvent:
+    data = from_json(row.body)
+    fields = row._asdict()
+    fields[ADMIN_CLUSTER] = data.pop(ADMIN_CLUSTER, "")
+    fields["data"] = for_summary(row.kind, data) if is_abridged else data
     return upgraded_event(AuditEvent.model_validate(fields))
 
 

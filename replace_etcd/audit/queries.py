@@ -72,10 +72,11 @@ class StoredRun:
         steps = sum(row.kind == EventKind.STEP for row in self.rows)
         return changed(view, steps=steps, procedure=procedure_of_recovery(plans))
 
-    @property
-    def details(self) -> ReplacementDetails:
-        """All about the run."""
-        return ReplacementDetails(replacement=self.view) if self.problem else details_of(events_in(self.rows))
+    def details(self, *, is_abridged: bool = False) -> ReplacementDetails:
+        """Return all about the run, or only what its summary needs."""
+        if self.problem:
+            return ReplacementDetails(replacement=self.view)
+        return details_of(events_in(self.rows, is_abridged=is_abridged))
 
     @property
     def is_drill(self) -> bool:

@@ -68,7 +68,7 @@ class AuditStore(queries.Queries, sessions.ListedSessions):
     def show(self, run_id: str) -> ReplacementDetails | None:
         """The details of one run; None for a drill, or if the audit lacks that run. Raises `RunAltered`."""
         run = self._intact(run_id)
-        return run.details if run and not run.is_drill else None
+        return run.details() if run and not run.is_drill else None
 
     def drill(self, name: str) -> DrillDetails | None:
         """The only drill whose run id begins with `name`, or that has this workflow id. Raises `RunAltered`."""
@@ -86,9 +86,9 @@ class AuditStore(queries.Queries, sessions.ListedSessions):
             )
         return run
 
-    def each_in_detail(self, filters: Filters) -> Iterator[ReplacementDetails]:
+    def each_in_detail(self, filters: Filters, *, is_abridged: bool = False) -> Iterator[ReplacementDetails]:
         """The details of every run that matches, the newest first. An altered run has only its line of the list."""
-        return (run.details for run in self.each_stored(filters))
+        return (run.details(is_abridged=is_abridged) for run in self.each_stored(filters))
 
     def newest_of(
         self, user_cluster: str, admin_cluster: str, workflow_ids: Sequence[str], *, kinds: Sequence[RunKind]

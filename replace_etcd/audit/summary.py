@@ -5,6 +5,7 @@ from datetime import datetime
 
 from replace_etcd.audit import periods
 from replace_etcd.audit.consequences import changes_of, leftovers_of, losses_of
+from replace_etcd.audit.effects.changes import changes_in
 from replace_etcd.audit.timeline import lasted
 from replace_etcd.audit.views import NOT_RECORDED, RecordedPlan, ReplacementDetails, StepView
 from replace_etcd.models import Message, kinds
@@ -77,6 +78,7 @@ def summary_of(details: ReplacementDetails) -> Summary:
     is_fleet = kinds.of_audited(details.request, details.replacement.action).has_children
     # A fleet changes no etcd itself, so for a fleet a missing answer is no gap in the audit.
     placeholder = [SEE_THE_CHILD_RUNS if is_fleet else NOT_RECORDED]
+    changes = changes_in(details)
     return Summary(
         cluster=_cluster(details, is_fleet=is_fleet),
         cause=_cause(details) or placeholder,
@@ -85,8 +87,8 @@ def summary_of(details: ReplacementDetails) -> Summary:
         approved=[_approved(details), *_four_eyes(details), *dict.fromkeys(_other_answers(details))],
         took=_took(details),
         acted_as=[*dict.fromkeys(step.acted_as for step in details.steps if step.acted_as)] or placeholder,
-        changed=changes_of(details),
-        lost=placeholder if is_fleet else losses_of(details),
+        changed=changes_of(details, changes),
+        lost=placeholder if is_fleet else losses_of(details, changes),
         left=leftovers_of(details),
     )
 

@@ -44,10 +44,10 @@ WITHDRAWN = "to restore that data in place of the present data"
 
 def without_twins(document: Any) -> Any:
     """Return a JSON document with the present names and shapes of its internal fields, at any depth."""
+    if isinstance(document, str):  # `left` repeats the remedy after its statement
+        return document.partition(f"; {WITHDRAWN}")[0] if WITHDRAWN in document else document
     if isinstance(document, list):
         return [without_twins(each) for each in document if not _is_withdrawn(each)]
-    if isinstance(document, str):  # `left` repeats the remedy after its statement
-        return document.partition(f"; {WITHDRAWN}")[0]
     if not isinstance(document, dict):
         return document
     if "sentence" in document and not OF_REMEDY.isdisjoint(document):

@@ -68,7 +68,9 @@ async def list_page(request: Request, services: InjectedServices, _caller: Reade
 
 async def _table(services: Services, filters: Filters) -> Response:
     text = io.StringIO(newline="")
-    await lookup.filtered(services, filters, lambda store: write_csv(text, store.each_in_detail(filters)))
+    await lookup.filtered(
+        services, filters, lambda store: write_csv(text, store.each_in_detail(filters, is_abridged=True))
+    )
     headers = {"Content-Disposition": 'attachment; filename="replacements.csv"'}
     return Response(BYTE_ORDER_MARK + text.getvalue(), media_type="text/csv", headers=headers)
 

@@ -18,6 +18,7 @@ from replace_etcd.models.target import ReplacementTarget
 
 OLD_FILES = "the old member's files"
 SET_ASIDE = "set aside on the volume"
+EDIT_THE_BUDGET = ("protect_survivors", "delete_pod_disruption_budget", "restore_pod_disruption_budget")
 
 
 def effects_of(step: StepView, plan: Plan, earlier: Sequence[StepView]) -> Effects:
@@ -32,7 +33,7 @@ def effects_of(step: StepView, plan: Plan, earlier: Sequence[StepView]) -> Effec
 
 
 def _on_budget(step: StepView, target: ReplacementTarget, earlier: Sequence[StepView]) -> Effects:
-    if not target.edit_policy.allows_edits:
+    if step.name not in EDIT_THE_BUDGET or not target.edit_policy.allows_edits:
         return
     budget = f"PodDisruptionBudget {target.pdb}"
     backup = _latest_evidence(earlier, "backup") or {}
@@ -88,7 +89,8 @@ def _on_node(step: StepView, target: ReplacementTarget, plan: Plan) -> Effects:
         case "uncordon_node":
             yield RestoringStep(node, "schedulable" if target.node_ready else "without our cordon and taint")
         case "release_volume_claim" if target.procedure.cordons_node and not target.node_ready:
-            yield RestoringStep(node, "without our cordon and taint")
+            # This step's leftover is the old volume, not the node.
+            yield RestoringStep(node, "without our cordon and taint", is_certain=not step.error)
         case "drain_node":
             for pod in (each for each in plan.drained if each.evict and each.name != target.replica):
                 yield Effect(f"pod {pod.namespace}/{pod.name}", f"on {target.node}", "evicted")

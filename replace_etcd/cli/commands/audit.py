@@ -242,7 +242,7 @@ def export(
         if form == "excel":
             file.write(BYTE_ORDER_MARK)
         if form in ("csv", "excel"):
-            write_csv(file, (run.details for run in runs))
+            write_csv(file, (run.details(is_abridged=True) for run in runs))
         else:
             file.writelines(_json_line(row) for run in runs for row in run.rows)
     return Exit.FAILED if altered else Exit.OK

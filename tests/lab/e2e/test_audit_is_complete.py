@@ -163,7 +163,7 @@ async def test_every_other_end(tmp_path, monkeypatch):
 
 @pytest.mark.tier("all")
 @pytest.mark.parametrize("procedure", ["in-place", "runbook"])
-async def test_termination_after_every_step(tmp_path, monkeypatch, procedure):
+async def test_termination_after_each_step(tmp_path, monkeypatch, procedure):
     async with audited_lab(tmp_path, monkeypatch) as auditor:
         seen = []
         while "delete_replacement_record" not in seen:

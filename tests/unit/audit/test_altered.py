@@ -13,9 +13,12 @@ from replace_etcd.audit import chain, schema
 from replace_etcd.cli import app
 from replace_etcd.models.audit import EventKind
 from tests.support.audit.audit_store import Run
-from tests.unit.audit.test_store import ALWAYS_ON_SQLITE, TAMPERED, tamper
+from tests.support.audit.tampering import TAMPERED, tamper
 
-pytestmark = pytest.mark.tier("ci")
+DATABASES = [
+    "sqlite",
+    pytest.param("postgresql", marks=[pytest.mark.tier("all"), pytest.mark.needs("postgresql")]),
+]
 CHANGES = {name: statement for name, (statement, _) in TAMPERED.items() if name != "missing run"} | {
     "another name": "UPDATE audit_events SET body = replace(body, 'ann', 'eve') WHERE run_id = 'b'",
     "no JSON": "UPDATE audit_events SET body = 'eve', at = 'eve' WHERE run_id = 'b' AND number = 1",
@@ -23,7 +26,7 @@ CHANGES = {name: statement for name, (statement, _) in TAMPERED.items() if name 
 }
 
 
-@pytest.mark.parametrize("url", ALWAYS_ON_SQLITE, indirect=True)
+@pytest.mark.parametrize("url", DATABASES, indirect=True)
 @pytest.mark.parametrize("change", CHANGES)
 def test_altered_run_is_named_and_nothing_of_it_is_shown(store, url, change, tmp_path):
     def audit(*words):
@@ -59,7 +62,7 @@ def test_hash_is_that_of_the_documented_json():
     assert chain.event_hash(values) == hashlib.sha256(documented.encode()).hexdigest()
 
 
-@pytest.mark.parametrize("url", ALWAYS_ON_SQLITE, indirect=True)
+@pytest.mark.parametrize("url", DATABASES, indirect=True)
 def test_verify_needs_no_more_memory_for_more_runs(store):
     def peak_with(runs):
         store.append([Run().event(EventKind.STARTED) for _ in range(runs)])

@@ -3,7 +3,7 @@
 import re
 
 import worker
-from replace_etcd.audit.consequences import changes_of, losses_of
+from replace_etcd.audit.summary import summary_of
 from replace_etcd.audit.views import details_of
 from replace_etcd.models.audit import EventKind
 from replace_etcd.models.result import Outcome
@@ -29,12 +29,14 @@ def run_with(step):
 def test_audit_knows_every_step_that_a_run_can_record():
     steps = recordable_steps()
     assert steps >= {"remove_member", "switch_data", "restore_flag_and_strategy", "examine_reset"}
-    assert {step for step in steps if losses_of(run_with(step)) != ["nothing: no data was deleted"]} == set()
+    assert {
+        step for step in steps if summary_of(run_with(step)).lost != ["nothing: no data was deleted"]
+    } == set()
 
 
 def test_examining_a_reset_is_no_change():
-    assert changes_of(run_with("examine_reset")) == ["nothing"]
+    assert summary_of(run_with("examine_reset")).changed == ["nothing"]
 
 
 def test_step_of_a_newer_release_may_have_lost_data():
-    assert losses_of(run_with("shred")) == ["not known to this release, which has no step shred"]
+    assert summary_of(run_with("shred")).lost == ["not known to this release, which has no step shred"]

@@ -1,9 +1,6 @@
 """An auditor's questions are answered alike in each medium, also for the runs that earlier releases have stored."""
 
-import csv
 import inspect
-import io
-import lzma
 import re
 import sqlite3
 from contextlib import closing
@@ -14,16 +11,17 @@ import pytest
 from replace_etcd.audit import schema
 from replace_etcd.audit.effects import recovery, repair, replacement
 from replace_etcd.audit.page import replacement_page
-from replace_etcd.audit.spreadsheet import LONGEST_CELL, write_csv
+from replace_etcd.audit.spreadsheet import LONGEST_CELL
 from replace_etcd.audit.store import AuditStore
 from replace_etcd.audit.summary import summary_of
-from replace_etcd.audit.views import Filters, details_of
+from replace_etcd.audit.views import details_of
 from replace_etcd.cli.render.audit import print_details
 from replace_etcd.models.audit import EventKind
 from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis, MemberDiagnosis
 from replace_etcd.models.result import Outcome
 from replace_etcd.models.step_words import STEP_WORDS
 from tests.support.audit.audit_store import Run
+from tests.support.audit.outputs import row_of, stored
 from tests.support.releases.kept import STATE
 from tests.support.scripted.script import PLAN
 from tests.support.scripted.scripted_recovery import SNAPSHOT
@@ -55,19 +53,6 @@ def held_and_retried():
             run.event(EventKind.FINISHED, Outcome.REPLACED, result=result),
         ]
     )
-
-
-def row_of(details):
-    text = io.StringIO()
-    write_csv(text, [details])
-    (row,) = csv.DictReader(io.StringIO(text.getvalue(), newline=""))
-    return row
-
-
-def stored(file, folder):
-    (folder / "audit.db").write_bytes(lzma.decompress(file.read_bytes()))
-    with closing(AuditStore.open(f"sqlite:///{folder / 'audit.db'}")) as store:
-        return list(store.each_in_detail(Filters(plans=True)))
 
 
 def test_each_plan_is_shown_at_its_time():

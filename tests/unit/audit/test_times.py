@@ -12,9 +12,9 @@ from replace_etcd.models import changed
 from replace_etcd.models.audit import EventKind
 from replace_etcd.models.result import Outcome
 from tests.support.audit.audit_store import BEGAN, Run
+from tests.support.audit.outputs import row_of, stored
 from tests.support.releases.kept import RELEASES, STATE
 from tests.support.scripted.script import PLAN
-from tests.unit.audit.test_summary import row_of, stored
 
 PERIODS = ("took_seconds", "working_seconds", "without_member_seconds", "without_spare_voter_seconds")
 
@@ -98,3 +98,12 @@ def test_runs_of_each_release_have_the_periods(release, tmp_path):
         took, working, without_member, without_spare = (float(row[name]) for name in PERIODS)
         assert 0 < working <= took
         assert 0 < without_member < without_spare < took
+
+
+@pytest.mark.parametrize(
+    "release", [*(pytest.param(each, marks=pytest.mark.tier("all")) for each in RELEASES[:-1]), RELEASES[-1]]
+)
+def test_abridged_events_give_the_same_line(release, tmp_path):
+    for archive in (STATE / release).rglob("audit.db.xz"):
+        abridged, whole = (stored(archive, tmp_path, is_abridged=each) for each in (True, False))
+        assert [*map(row_of, abridged)] == [*map(row_of, whole)]
