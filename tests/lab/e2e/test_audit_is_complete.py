@@ -17,7 +17,7 @@ from tests.support.audit.own_audit import AUDIT, kept_audit
 from tests.support.backends.lab import newer_etcd
 from tests.support.product import NAMESPACE, product_in_lab
 from tests.support.replacements.meddling import asked, into_the_window, let_it_drain, let_it_start
-from tests.support.replacements.shared_lab import block_the_drain
+from tests.support.replacements.shared_lab import block_the_drain, until_begun
 from tests.support.temporal.janitor import CHILD, TYPE
 from tests.support.temporal.resets import FIRST_TASK, reset_to
 
@@ -48,9 +48,8 @@ class Auditor:
         await keeper.close()
         with closing(AuditStore.open(url)) as store:
             details, *later = [store.show(each.result_run_id) for each in (run, *others)]
-        assert details.replacement.outcome in ([outcome] if outcome else ["interrupted", "replaced"]), (
-            details.replacement
-        )
+        expected = [outcome] if outcome else ["interrupted", "replaced", "refused"]
+        assert details.replacement.outcome in expected, details.replacement
         line, self._line = self._line, self._log.read_text().count("\n")
         own_pods = judge.pods_created_by(judge.writes_in(self._log))
         made = judge.changes_by(judge.writes_in(self._log, line), own_pods)
@@ -82,7 +81,7 @@ async def audited_lab(directory, monkeypatch):
 async def draining(product, **fields):
     await block_the_drain(product)
     run = await product.start(procedure="runbook", **fields)
-    await product.until_step_done(run, "evict_failed_pod")
+    await until_begun(product, run, "drain_node")
     return run
 
 
@@ -100,7 +99,7 @@ async def terminate_after_a_new_step(run, seen):
 
 
 @pytest.mark.tier("ci")
-async def test_terminated_and_aborted_runs(tmp_path, monkeypatch):
+async def test_run_that_is_terminated_in_the_drain(tmp_path, monkeypatch):
     async with audited_lab(tmp_path, monkeypatch) as auditor:
         run = await draining(auditor.product)
         await run.terminate("by mistake")
@@ -111,11 +110,6 @@ async def test_terminated_and_aborted_runs(tmp_path, monkeypatch):
         assert details.replacement.reason.startswith("terminated in Temporal: by mistake; ")
         (backup,) = (step.evidence["backup"] for step in details.steps if step.name.startswith("back_up"))
         assert backup["manifest"]["spec"]["minAvailable"] == 2
-
-        run = await draining(auditor.product)
-        await run.execute_update("abort", ANN)
-        details, _ = await auditor.judge(run, "cancelled")
-        assert "stop_requested" not in [event.kind for event in details.events]
 
 
 @pytest.mark.tier("all")
@@ -129,6 +123,10 @@ async def test_every_other_end(tmp_path, monkeypatch):
         await run.execute_update("decline", {"approver": "bob"})
         await auditor.judge(run, "declined")
 
+        run = await draining(product)
+        await run.execute_update("abort", ANN)
+        details, _ = await auditor.judge(run, "cancelled")
+        assert "stop_requested" not in [event.kind for event in details.events]
         run = await draining(product)
         await run.cancel()
         await auditor.judge(run, "cancelled")
@@ -148,7 +146,7 @@ async def test_every_other_end(tmp_path, monkeypatch):
         run = await draining(product)
         run_id = await reset_to(product.client, run.id, FIRST_TASK)
         again = product.client.get_workflow_handle(run.id, run_id=run_id)
-        await product.until_step_done(again, "evict_failed_pod")
+        await until_begun(product, again, "drain_node")
         await again.execute_update("abort", ANN)
         await auditor.judge(run, "interrupted", again)
 
@@ -170,6 +168,9 @@ async def test_termination_after_each_step(tmp_path, monkeypatch, procedure):
             run = await auditor.product.start(procedure=procedure)
             await terminate_after_a_new_step(run, seen)
             details, _ = await auditor.judge(run)
+            if details.replacement.outcome == "refused":  # the janitor has finished the last run
+                assert details.plan.needs_no_replacement, details.replacement.reason
+                break
             if details.replacement.outcome == "interrupted":
                 assert details.replacement.reason.startswith(f"terminated in Temporal: after {seen[-1]}")
             if "delete_replacement_record" in [step.name for step in details.steps if not step.by]:
