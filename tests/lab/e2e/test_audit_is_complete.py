@@ -94,7 +94,7 @@ async def terminate_after_a_new_step(run, seen):
         if name in STEP_WORDS and name not in seen:
             seen.append(name)
             with suppress(RPCError):  # the run has ended meanwhile
-                await run.terminate(f"after {name}")
+                await run.terminate(reason=f"after {name}")
             return
 
 
@@ -102,7 +102,7 @@ async def terminate_after_a_new_step(run, seen):
 async def test_run_that_is_terminated_in_the_drain(tmp_path, monkeypatch):
     async with audited_lab(tmp_path, monkeypatch) as auditor:
         run = await draining(auditor.product)
-        await run.terminate("by mistake")
+        await run.terminate(reason="by mistake")
         details, made = await auditor.judge(run, "interrupted")
         assert {"node node-2$", "StatefulSet kube-etcd$", "PodDisruptionBudget kube-etcd-pdb$"} <= {
             *dict(made)

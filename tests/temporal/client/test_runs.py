@@ -40,7 +40,7 @@ async def test_run_is_running_until_it_is_closed(temporal: Temporal) -> None:
 
 async def test_terminated_run_is_closed(temporal: Temporal) -> None:
     run = await temporal.start()
-    await run.terminate("by mistake")
+    await run.terminate(reason="by mistake")
     assert await temporal.runs.state_of(temporal.record(run)) is Chain.CLOSED
 
 
@@ -74,7 +74,7 @@ async def test_a_newer_run_of_the_same_id_takes_the_record_over_itself(temporal:
 async def test_end_is_returned_only_if_the_run_could_not_record_it(temporal: Temporal) -> None:
     run = await temporal.start()
     assert await temporal.runs.unrecorded_end(run.id, str(run.run_id)) is None
-    await run.terminate("by mistake")
+    await run.terminate(reason="by mistake")
     end = await temporal.runs.unrecorded_end(run.id, str(run.run_id))
     assert (end.outcome, end.reason) == (Outcome.INTERRUPTED, "terminated in Temporal: by mistake")
     for kind, outcome in (("InvalidInput", Outcome.REFUSED), ("RolledBack", None)):
