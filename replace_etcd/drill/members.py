@@ -24,6 +24,9 @@ from replace_etcd.runtime.gather import first_of
 from replace_etcd.steps.toolbox import Toolbox
 
 AFTER_THE_STOP = "the stop of a pod, and all that follows: the removal, the wipe and the new member's start"
+LATER_EDITS = (
+    "the edits that need an earlier edit, such as the record's updates, since a dry run stores nothing"
+)
 BEHIND_OBSTACLE = "the trials that follow an obstacle; repeat the drill after its remedy"
 
 
@@ -83,7 +86,7 @@ class Drill:
             if not plan.members or (plan.diagnosis and not plan.diagnosis.is_healthy):
                 break  # the refusal is about the whole etcd
         obstacles = {check.evidence: check for member in members for check in member.plan.refusals}
-        not_tried += [BEHIND_OBSTACLE, AFTER_THE_STOP] if obstacles else [AFTER_THE_STOP]
+        not_tried += [*([BEHIND_OBSTACLE] if obstacles else []), LATER_EDITS, AFTER_THE_STOP]
         return Drilled(
             stateful_set=stateful_set.name,
             members=members,

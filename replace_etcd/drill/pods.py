@@ -4,25 +4,38 @@ In place, the utility Pod stands in for the learner Pod, which would take the me
 other containers. The preflight has tried the learner Pod's admission, and the template's images.
 """
 
+from contextlib import suppress
 from pathlib import Path
 
 from replace_etcd.drill.edits import verdicts_of
+from replace_etcd.drill.scripts import why_unguarded
 from replace_etcd.etcd.client import output_of
 from replace_etcd.etcd.etcdctl import etcdctl
+from replace_etcd.etcd.start_script import is_behind_script
 from replace_etcd.kubernetes.cluster import POD, ReadOnly
 from replace_etcd.kubernetes.drill_pod import outside_services
 from replace_etcd.kubernetes.edits.patches import UNFENCED
 from replace_etcd.kubernetes.edits.stateful_set import read_stateful_set
 from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.kubernetes.pods import lifecycle, wrapper
-from replace_etcd.kubernetes.pods.new_pod import new_pod, try_admission
+from replace_etcd.kubernetes.pods.gated_pod import GatedPod
+from replace_etcd.kubernetes.pods.new_pod import as_admitted, new_pod, try_admission
+from replace_etcd.kubernetes.pods.rehearsal_pod import RehearsalPod
 from replace_etcd.kubernetes.pods.trial_pod import RUN, can_mount_volume
 from replace_etcd.kubernetes.pods.utility_image import NOT_ADMITTED
 from replace_etcd.kubernetes.pods.utility_pod import CONTAINER, SCRATCH, access_in_utility_pod, utility_pod
 from replace_etcd.models import changed
 from replace_etcd.models.data_volume import EmptyDir
 from replace_etcd.models.drill import not_tried
-from replace_etcd.models.errors import NotYet, PreconditionFailed, SnapshotDamaged, SnapshotRefused
+from replace_etcd.models.errors import (
+    Forbidden,
+    Invalid,
+    NotYet,
+    PreconditionFailed,
+    SnapshotDamaged,
+    SnapshotRefused,
+)
+from replace_etcd.models.failure import Failure
 from replace_etcd.models.in_words import enumerated, size_in_words
 from replace_etcd.models.plan import Check, Member, Verdict, any_refusal
 from replace_etcd.models.remedy import Remedy
@@ -31,7 +44,7 @@ from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.preflight.attempt import PreflightAttempt
 from replace_etcd.preflight.storage.volume import WIPE
 from replace_etcd.preflight.trials.certificates import check_in_utility_pod
-from replace_etcd.preflight.trials.learner_pod import must_reach_survivors
+from replace_etcd.preflight.trials.learner_pod import differences_by_admission, must_reach_survivors
 from replace_etcd.preflight.trials.utility_pod import check_image
 from replace_etcd.preflight.trials.volume import EXEC_SECONDS, try_volume
 from replace_etcd.recovery.etcd_files.database import File, in_blocks, states_of
@@ -48,13 +61,16 @@ from replace_etcd.snapshot.room import why_snapshot_exceeds_limit
 from replace_etcd.steps.step import report_progress
 from replace_etcd.steps.toolbox import Toolbox
 from replace_etcd.utility.examination import ContainerTrials
-from replace_etcd.utility.rehearsal import Rehearsal
+from replace_etcd.utility.rehearsal import OTHER_PROCEDURE, Rehearsal
 
 UTILITY_POD = "start of the utility Pod"
 VOLUME = "examination of the volume"
 CONNECTION = "connection to the other members"
 SNAPSHOT = "trial of the snapshot"
 REHEARSAL = "rehearsal of the start script"
+LIKENESS = "comparison of the learner Pod with the member's pod"
+READ_SCRIPT = '[ "$(wc -c <"$1")" -lt 200000 ] && cat "$1"'
+"""Fails for a program, which is larger than any script."""
 START_SECONDS = 90.0
 ASK_SECONDS = 10.0
 LET_THROUGH = Remedy.of(
@@ -76,8 +92,8 @@ class PodTrials:
     async def run(self, attempt: PreflightAttempt, input: StepInput, listed: list[Member]) -> list[Check]:
         """Return the verdicts for one member. One Pod runs at a time, because a quota may have room for only one."""
         checks = await verdicts_of(attempt, UTILITY_POD, self._in_utility_pod(attempt, input))
-        if input.target.procedure.runs_learner_pod and not (any_refusal(checks) or self._is_cut_off):
-            checks += await verdicts_of(attempt, REHEARSAL, _rehearse(attempt.tools, input, listed))
+        if not (any_refusal(checks) or self._is_cut_off):
+            checks += await verdicts_of(attempt, REHEARSAL, _try_new_member(attempt.tools, input, listed))
         return checks
 
     async def _in_utility_pod(self, attempt: PreflightAttempt, input: StepInput) -> list[Check]:
@@ -192,28 +208,77 @@ async def _examine_volume(tools: Toolbox, target: ReplacementTarget, pod: Pod) -
     ]
 
 
-async def _rehearse(tools: Toolbox, input: StepInput, listed: list[Member]) -> list[Check]:
-    """Rehearse a start script. Only containers in which the wrapper guards the member list may run."""
+async def _try_new_member(tools: Toolbox, input: StepInput, listed: list[Member]) -> list[Check]:
+    """Try as much of the new member's start as is harmless, and say what that leaves out."""
     target = input.target
     stateful_set, member = await gather(
         read_stateful_set(tools, target), tools.cluster.get(POD, target.replica, target.user_cluster)
     )
     if member is None:
         raise PreconditionFailed(f"pod {target.replica} was deleted during the drill")
-    rehearsal = Rehearsal(tools, UNFENCED, input, target, new_pod(stateful_set, target.replica))
-    if (found := await rehearsal.wrapper()) is None:
-        return []
-    builder = rehearsal.builder(found, listed)
-    if refusal := (await try_admission(tools.cluster, builder.in_place_of(member), [member])).refused:
+    own = new_pod(stateful_set, target.replica)
+    checks: list[Check] = []
+    if target.procedure.runs_learner_pod:
+        rehearsal = Rehearsal(tools, UNFENCED, input, target, own)
+        found = await rehearsal.wrapper()
+        stopped = member.with_fields({"status": {"phase": "Failed"}})
+        checks = await _compare_learner_pod(
+            tools, GatedPod(own, stopped, target, tools.settings, RUN, 0, (), found)
+        )
+        if found and not any_refusal(checks):
+            return checks + await _rehearse(rehearsal, rehearsal.builder(found, listed), member)
+    elif is_behind_script(own.container_spec(target.container)):
+        checks.append(
+            not_tried(REHEARSAL, "the runbook has none, and first runs the script after the removal")
+        )
+    if names := [each.name for each in own.init_containers]:
+        checks.append(
+            not_tried(f"commands of {enumerated(names)}", "an init container may change the members")
+        )
+    return checks
+
+
+async def _compare_learner_pod(tools: Toolbox, learner: GatedPod) -> list[Check]:
+    """Compare the learner Pod with the member's own pod, both as a dry run admits them."""
+    own, target = learner.own, learner.target
+    for manifest in learner.manifests():
+        with suppress(Forbidden, Invalid):  # the preflight has judged these refusals
+            pod = await tools.cluster.create(POD, manifest, own.namespace, dry_run=True)
+            break
+    else:
+        return [not_tried(LIKENESS, "that Pod is admitted only once the member's pod has stopped")]
+    admitted = await as_admitted(tools.cluster, own)
+    differences = differences_by_admission(target, pod, own=own, admitted=admitted, stopped=learner.stopped)
+    if not differences:
+        return [Check.ok(LIKENESS, f"admission treats pod {pod.name} like {target.replica}")]
+    failure = Failure.of(*differences).prefixed(f"pod {pod.name} would not get what {target.replica} gets")
+    return [Check.refuse(LIKENESS, failure.statements, OTHER_PROCEDURE)]
+
+
+async def _rehearse(rehearsal: Rehearsal, builder: RehearsalPod, member: Pod) -> list[Check]:
+    """Rehearse a start script, without the containers that could change the members."""
+    cluster, target = rehearsal.tools.cluster, rehearsal.target
+
+    async def read(file: str) -> str | None:
+        command = ReadOnly(["/bin/sh", "-c", READ_SCRIPT, "sh", file])
+        answer = await cluster.execute(
+            member.namespace, member.name, target.container, command, seconds=ASK_SECONDS
+        )
+        return None if answer.exit_code else answer.stdout
+
+    if refusal := (await try_admission(cluster, builder.in_place_of(member), [member])).refused:
         return [Check.refuse(REHEARSAL, f"its Pod is refused in a dry run: {refusal}", NOT_ADMITTED)]
     manifest = builder.beside_member(target.node, {})
-    unguarded = [each.name for each in manifest.all_containers if not wrapper.guards(each)]
-    why = (
-        f"nothing would keep container {enumerated(unguarded)} from changing the members" if unguarded else ""
-    )
-    if any(each.name in unguarded for each in manifest.init_containers):
-        return [not_tried(REHEARSAL, why)]
-    manifest = manifest.with_containers(filter(wrapper.guards, manifest.containers))
+    runs_our_script = {wrapper.NAME, target.container} if target.has_start_scripts else {wrapper.NAME}
+    unguarded = {
+        each.name: why
+        for each in manifest.all_containers
+        if each.name not in runs_our_script and (why := await why_unguarded(each, read))
+    }
+    for name in (*(each.name for each in manifest.init_containers), target.container):
+        if name in unguarded:
+            return [not_tried(REHEARSAL, unguarded[name])]
+    manifest = manifest.with_containers(each for each in manifest.containers if each.name not in unguarded)
     await rehearsal.run(builder.with_files(manifest) if can_mount_volume(target) else manifest)
     passed = Check.ok(REHEARSAL, f"without etcd's data, the script starts member {target.member_name}")
-    return [passed, not_tried("sidecars in the rehearsal", why)] if unguarded else [passed]
+    return [passed, *(not_tried("rehearsal of a sidecar", why) for why in unguarded.values())]

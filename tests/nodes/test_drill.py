@@ -105,7 +105,7 @@ async def test_a_drill_finds_a_utility_image_that_does_not_exist(product):
         assert code == Exit.REFUSED
         (obstacle,) = result["obstacles"]
         assert "registry.example/missing:1" in obstacle["evidence"]
-        assert "REPLACE_ETCD_UTILITY_IMAGE" in obstacle["remedy"]
+        assert "REPLACE_ETCD_UTILITY_IMAGE" in obstacle["way_out"]
 
 
 async def begin(product):

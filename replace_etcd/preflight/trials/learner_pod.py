@@ -30,12 +30,20 @@ _CONNECTED = re.compile(r"server preface|handshake|tls:|connection closed|transp
 async def differences_from_own_pod(
     tools: Toolbox, target: ReplacementTarget, pod: Pod, *, own: Pod, admitted: Pod, stopped: Pod
 ) -> list[str]:
-    """Describe how the learner `pod` differs from the member's `own` pod. `admitted is own` if the dry run failed.
+    """Describe how the running learner `pod` differs from the member's `own` pod."""
+    differences = await _differences_of_certificate(tools, target, pod, own)
+    return differences + differences_by_admission(target, pod, own=own, admitted=admitted, stopped=stopped)
+
+
+def differences_by_admission(
+    target: ReplacementTarget, pod: Pod, *, own: Pod, admitted: Pod, stopped: Pod
+) -> list[str]:
+    """Describe how admission has treated the learner `pod` differently. `admitted is own` if the dry run failed.
 
     The user is compared with the `stopped` pod if possible: admission may treat our dry run unlike the controller.
     """
     container = target.container
-    differences = await _differences_of_certificate(tools, target, pod, own)
+    differences: list[str] = []
     if admitted is not own:
         differences += likeness.differences_of_setting(pod, admitted, container)
     if has_same_template(own, stopped):
