@@ -12,7 +12,7 @@ unexport PYTHONDONTWRITEBYTECODE
 
 .PHONY: setup demo test tests test-all explore on-call screenshots lint lock clean programs optional-programs lock-programs
 .PHONY: quick mutants chart docs reference dist
-.PHONY: bench bench-replacement bench-runbook bench-large-cluster bench-recovery bench-diagnose bench-fleet bench-report
+.PHONY: bench bench-replacement bench-drill bench-runbook bench-large-cluster bench-recovery bench-diagnose bench-fleet bench-report
 
 # Programs from conda-forge go into the user's cache. Set-up goes on without one that cannot be fetched, and does not
 # ask an unreachable channel again for an hour; `make programs` asks at once, and fails unless it gets them all.
@@ -145,12 +145,15 @@ dist: $(VENV)/.demo-ready
 RUNS ?= 3
 BENCH := $(BIN)/python -m benchmarks
 
-bench: bench-replacement bench-runbook bench-large-cluster bench-recovery bench-diagnose bench-fleet bench-report
+bench: bench-replacement bench-drill bench-runbook bench-large-cluster bench-recovery bench-diagnose bench-fleet bench-report
 
 bench-replacement: setup
 	$(BENCH) replacement --runs $(RUNS) --database-size 0
 	$(BENCH) replacement --runs $(RUNS) --database-size 1GB --link
 	$(BENCH) replacement --runs $(RUNS) --database-size 4GB
+
+bench-drill: setup
+	$(BENCH) drill --runs $(RUNS)
 
 bench-runbook: setup
 	$(BENCH) runbook --runs $(RUNS)

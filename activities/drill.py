@@ -34,7 +34,7 @@ class DrillActivities(Activities):
     async def drill(self, request: DrillRequest) -> Drilled:
         """Drill each member. Idempotent: an attempt begins once the Pods of an earlier attempt are gone."""
         if self._turns.locked():  # Temporal retries, so a waiting drill occupies no slot of the worker
-            raise NotYet("this worker runs other drills")
+            raise NotYet("waiting for the end of other drills")
         info = activity.info()
         run = info.workflow_run_id or ""
         fence = Fence(

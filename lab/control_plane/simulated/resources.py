@@ -111,6 +111,7 @@ TABLE = (
         status=True,
         generation=True,
     ),
+    Resource("batch", "v1", "Job", "jobs", status=True, generation=True),
     Resource("coordination.k8s.io", "v1", "Lease", "leases"),
     Resource("storage.k8s.io", "v1", "StorageClass", "storageclasses", ("sc",), namespaced=False),
     _rbac("Role", namespaced=True),

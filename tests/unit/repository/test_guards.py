@@ -99,7 +99,7 @@ UNPREDICTABLE = {
         recovery/repair/rollout:_try_template
     """,
     "only a Pod of ours can show this, and it does so while the run can still roll back": """
-        drill/cluster:_owner drill/edits:add_finalizer drill/pods:_in_utility_pod drill/pods:_connect
+        drill/cluster:_owner drill/edits:_edits drill/pods:_in_utility_pod drill/pods:_connect
         drill/pods:_snapshot drill/pods:_try_new_member
         utility/examination:_must_administer_etcd preflight/trials/certificates:check_in_utility_pod
         activities/recovery_data:_start_instead preflight/history:must_not_be_only_copy
