@@ -10,6 +10,7 @@ RUN awk '/^[a-z]/ {wanted = /^(hatchling|packaging|pathspec|pluggy|tomlkit|trove
         --requirement build.lock
 COPY pyproject.toml ./
 COPY README.md ./
+COPY scripts/hatch_build.py ./scripts/
 COPY worker.py ./
 COPY replace_etcd ./replace_etcd
 COPY activities ./activities
@@ -30,7 +31,8 @@ RUN python -m pip install --no-cache-dir --disable-pip-version-check --require-h
 # each start take three times as long.
 COPY --from=wheel /source/dist ./dist
 RUN python -m pip install --no-cache-dir --disable-pip-version-check --no-index --no-deps dist/*.whl
-COPY worker.py ./
+# The wheel's worker.py imports the workflows and the activities by the names that they have there.
+RUN cp "$(python -c 'import replace_etcd; print(*replace_etcd.__path__)')/worker.py" .
 # COPY keeps the checkout's modes, and gives the files to root. Its option --chmod would need BuildKit.
 RUN chmod --recursive a+rX .
 

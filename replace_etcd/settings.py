@@ -8,6 +8,7 @@ from typing import Annotated, Any
 from pydantic import AfterValidator, Field, SecretStr, StringConstraints, field_validator, model_validator
 from pydantic_settings import BaseSettings, NoDecode, SettingsConfigDict
 
+from replace_etcd.models.cluster_identity import task_queue_of
 from replace_etcd.models.durations import Seconds, WithUnits
 
 PUBLIC_UTILITY_IMAGE = "quay.io/k0sproject/etcd:v3.6.14"
@@ -29,11 +30,6 @@ AdminClusterName = Annotated[
     AfterValidator(_is_unambiguous),
 ]
 """The name of an admin cluster; empty if the admin cluster has its own Temporal namespace."""
-
-
-def task_queue_of(admin_cluster: str) -> str:
-    """Return the default task queue of a named admin cluster."""
-    return f"replace-etcd.{admin_cluster}"
 
 
 def state_directory() -> Path:

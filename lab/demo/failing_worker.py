@@ -12,8 +12,8 @@ from temporalio import activity
 from temporalio.exceptions import ApplicationError
 from temporalio.worker import ActivityInboundInterceptor, ExecuteActivityInput, Interceptor
 
-import worker
 from lab.client import LabClient
+from replace_etcd import worker
 from replace_etcd.runtime import logs
 from replace_etcd.settings import Settings
 

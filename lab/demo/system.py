@@ -8,7 +8,6 @@ import tempfile
 from collections.abc import AsyncIterator, Awaitable, Mapping, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass
-from importlib.util import find_spec
 from pathlib import Path
 from typing import TypeVar
 from urllib.parse import quote
@@ -158,18 +157,13 @@ def worker_process(
     **settings: object,
 ) -> Component:
     """Build the worker's process. `module` names a worker of the demo with its arguments, in place of `worker.py`."""
-    spec = find_spec("worker")
-    if spec is None or spec.origin is None:
-        raise CliError("worker.py is not installed; run the demo from a checkout with: make demo")
     settings = {"require_approval": False, "only_verified_approvals": False} | settings
     own: dict[str, object] = {f"REPLACE_ETCD_{name.upper()}": value for name, value in settings.items()}
     own["KUBECONFIG"] = kubeconfig
-    script: list[str | Path] = [Path(spec.origin)]
-    if module:
-        script = ["-m", *module]
-        own["PYTHONPATH"] = importable_environment()["PYTHONPATH"]
+    own["PYTHONPATH"] = importable_environment()["PYTHONPATH"]
     command = _with_environment(directory, temporal, task_queue, own)
-    return Component("worker", [*command, sys.executable, *script], directory=directory)
+    command += [sys.executable, "-m", *(module or ["replace_etcd.worker"])]
+    return Component("worker", command, directory=directory)
 
 
 def api_process(system: DemoSystem, tokens_file: Path) -> Component:

@@ -9,7 +9,7 @@ from typing import Any
 
 from temporalio.worker import ActivityInboundInterceptor, ExecuteActivityInput, Interceptor
 
-import worker
+from replace_etcd import worker
 from replace_etcd.models.plan import Check, Plan, Verdict, summary_of
 from replace_etcd.models.steps import PreflightResult
 from replace_etcd.runtime import logs

@@ -14,6 +14,7 @@ from replace_etcd.api.authentication import Caller
 from replace_etcd.api.problems import Problem, unavailable
 from replace_etcd.api.services import Services, temporal_errors
 from replace_etcd.audit import receipts
+from replace_etcd.client import AnswerRejected, answer_run
 from replace_etcd.models import BUILT_AT_ONCE, IfSet, Input, Message, shown_question
 from replace_etcd.models.answers import ARGUMENTS
 from replace_etcd.models.audit import KIND_OF_UPDATE, data_of
@@ -22,7 +23,7 @@ from replace_etcd.models.failure import Failure
 from replace_etcd.models.recovery import RecoveryApproval
 from replace_etcd.models.request import Approval, Choice, FreeText, NodeDown, Who
 from replace_etcd.runs.view import FoundRun
-from replace_etcd.temporal import any_id, replacements, search_attributes, stalls
+from replace_etcd.temporal import any_id, search_attributes, stalls
 
 STATED = "the person for whom a bot answers; recorded as a stated name, beside the verified name of the token"
 
@@ -122,8 +123,8 @@ async def _send(
         )
     try:
         async with temporal_errors():
-            await replacements.answer(run, update, argument, within=timeout, update_id=update_id)
-    except replacements.AnswerRejected as error:
+            await answer_run(run, update, argument, within=timeout, update_id=update_id)
+    except AnswerRejected as error:
         await _record_rejected(services, found, update, argument, str(error))
         is_late = not error.is_running or str(error) == shown_question.HAS_CHANGED
         why = f"{error}{_last_answer(found) if is_late else ''}"

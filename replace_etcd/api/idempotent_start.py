@@ -20,6 +20,7 @@ from replace_etcd.api.authentication import Caller
 from replace_etcd.api.problems import Problem
 from replace_etcd.api.services import Services, temporal_errors
 from replace_etcd.audit.store import AuditUnavailable, KeyConflict, KeyEntry
+from replace_etcd.client import start_run
 from replace_etcd.models import kinds
 from replace_etcd.models.audit import STATED_NAME, AuditEvent, EventKind
 from replace_etcd.runtime.polling import polls
@@ -202,11 +203,11 @@ async def _start(
         if key and not is_new and (run_id := await _find_newest_run(services.client, workflow_id, key)):
             return StartResult(workflow_id, run_id, repeated=True)
         try:
-            run = await replacements.start(
+            run = await start_run(
                 services.client,
                 request,
-                services.task_queue,
-                wanted_id=workflow_id,
+                task_queue=services.task_queue,
+                id=workflow_id,
                 memo={MEMO: key.text, **key.memo} if key else None,
             )
         except replacements.ReplacementAlreadyRunning as error:

@@ -19,9 +19,10 @@ from replace_etcd.api.settings import ApiSettings
 from replace_etcd.api.tokens import TokenFile
 from replace_etcd.audit import schema
 from replace_etcd.audit.keeper import AuditKeeper
+from replace_etcd.models.cluster_identity import task_queue_of
 from replace_etcd.runtime import listening, logs
 from replace_etcd.runtime.text_file import check_size
-from replace_etcd.settings import Settings, task_queue_of
+from replace_etcd.settings import Settings
 from replace_etcd.temporal import service
 
 SHUTDOWN_TIMEOUT_SECONDS = 20

@@ -22,6 +22,7 @@ from replace_etcd.cli.follow import follow
 from replace_etcd.cli.questions import Answer
 from replace_etcd.cli.render.progress import Narrator, ProgressView
 from replace_etcd.cli.wording import Part, line_of, text_of
+from replace_etcd.client import AnswerRejected, answer_run
 from replace_etcd.models import kinds
 from replace_etcd.models.account import account_of_progress
 from replace_etcd.models.channel import Channel
@@ -421,13 +422,13 @@ async def _ask(
 async def _send(client: Client, run: Run, answer: Answer) -> str:
     """Return why the run has rejected the answer; empty if the run has accepted it."""
     try:
-        await replacements.answer(
+        await answer_run(
             replacements.handle(client, run.id, None),
             *answer,
             within=ANSWER_TIMEOUT,
             update_id=Channel.COMMAND_LINE.new_update_id(),
         )
-    except replacements.AnswerRejected as error:
+    except AnswerRejected as error:
         print_message(f"the answer was rejected: {error}")
         return str(error)
     except TimeoutError as error:

@@ -82,7 +82,7 @@ class Session:
 
     async def start_worker(self, task_queue: str) -> None:
         """Run the worker for a task queue, until `stop_worker` or the end of the session."""
-        import worker  # noqa: PLC0415 - slow to import, and `status` needs no worker
+        from replace_etcd import worker  # noqa: PLC0415 - slow to import, and `status` needs no worker
 
         settings = self._settings.model_copy(update={"task_queue": task_queue})
         try:
@@ -210,7 +210,7 @@ async def open_session(
 
     def meanwhile() -> None:
         if needs_worker:
-            import_module("worker")
+            import_module("replace_etcd.worker")
 
     async with cluster_and_state(settings, overrides) as (cluster, state):
         log = RotatingFileHandler(state.directory / "worker.log", maxBytes=LOG_BYTES, backupCount=1)

@@ -4,6 +4,11 @@ from replace_etcd.models import Message
 from replace_etcd.models.target import IfSet
 
 
+def task_queue_of(admin_cluster: str) -> str:
+    """Return the default task queue of an admin cluster, whose name may be empty."""
+    return f"replace-etcd.{admin_cluster}" if admin_cluster else "replace-etcd"
+
+
 class ClusterIdentity(Message):
     """A cluster as one client sees it. Clients differ in names and addresses, so only UIDs are compared."""
 

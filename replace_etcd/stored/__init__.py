@@ -9,6 +9,6 @@ undoes edits that are left in a cluster, and only an activity imports it.
 
 from replace_etcd.stored.events import upgraded_event
 from replace_etcd.stored.records import record_from
-from replace_etcd.stored.shapes import read, type_of
+from replace_etcd.stored.shapes import read
 
-__all__ = ["read", "record_from", "type_of", "upgraded_event"]
+__all__ = ["read", "record_from", "upgraded_event"]

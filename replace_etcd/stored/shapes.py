@@ -1,11 +1,11 @@
 """Finds the models in stored JSON by their annotations, and gives each model its present shape."""
 
 from collections.abc import Callable
-from functools import cache, partial
+from functools import cache
 from types import UnionType
-from typing import Annotated, Any, TypeVar, Union, cast, get_args, get_origin
+from typing import Annotated, Any, TypeVar, Union, get_args, get_origin
 
-from pydantic import BaseModel, BeforeValidator
+from pydantic import BaseModel
 
 from replace_etcd.models.record import Record
 from replace_etcd.models.recovery import LostNode, RecoveryTarget
@@ -26,17 +26,7 @@ UPGRADES: list[tuple[type[BaseModel], Upgrade]] = [
 
 def read(model: type[M], data: Any) -> M:
     """Read the JSON that any release has stored for this model."""
-    return model.model_validate(_present(model, data))
-
-
-@cache
-def type_of(model: type[M]) -> type[M]:
-    """Return a `result_type` with which Temporal's client reads the result that any release has stored."""
-    return cast("type[M]", Annotated[model, BeforeValidator(partial(_present, model))])
-
-
-def _present(model: type[BaseModel], data: Any) -> Any:
-    return upgraded(model, without_twins(data))
+    return model.model_validate(upgraded(model, without_twins(data)))
 
 
 def upgraded(annotation: Any, value: Any) -> Any:

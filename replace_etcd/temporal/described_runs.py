@@ -19,6 +19,7 @@ from replace_etcd.models.record import Record
 from replace_etcd.models.reset import ResetExamined
 from replace_etcd.models.result import Outcome
 from replace_etcd.temporal import any_id, replacements, upgrades
+from replace_etcd.temporal.encryption import decrypt, encryption_of
 from replace_etcd.temporal.other_formats import OtherFormats, not_searched
 from replace_etcd.temporal.resets import read_reset
 from replace_etcd.temporal.runs import Chain, RunOrigin, UnrecordedEnd
@@ -120,7 +121,10 @@ class TemporalRuns:
         histories = []
         for run_id in run_ids:
             with _unless_gone():
-                histories.append(await upgrades.decrypted_history(self._client, workflow_id, run_id))
+                history = await self._client.get_workflow_handle(workflow_id, run_id=run_id).fetch_history()
+                for event in history.events:
+                    decrypt(event, encryption_of(self._client.data_converter))
+                histories.append(history)
         return histories
 
     async def why_not_continued(self, task_queue: str) -> list[Failure]:

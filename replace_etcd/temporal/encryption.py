@@ -14,10 +14,8 @@ import zlib
 from collections.abc import Iterable, Sequence
 from contextvars import ContextVar
 from dataclasses import replace
-from typing import Any, Self
+from typing import TYPE_CHECKING, Any, Self
 
-from cryptography.exceptions import InvalidTag
-from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from google.protobuf.message import DecodeError, Message
 from temporalio import activity
 from temporalio.api.common.v1 import Payload
@@ -37,6 +35,9 @@ from temporalio.exceptions import FailureError
 
 from replace_etcd.temporal.encryption_keys import SETTING, KeyFile
 
+if TYPE_CHECKING:
+    from cryptography.hazmat.primitives.ciphers.aead import AESGCM
+
 ENCODING = b"binary/encrypted"
 KEY_ID = "encryption-key-id"
 NONCE_BYTES = 12
@@ -53,6 +54,13 @@ _key_of_input: ContextVar[str] = ContextVar("key_of_input")
 
 class CannotDecrypt(Exception):
     """A payload is damaged, or needs a key that this process does not have; the message says which."""
+
+
+def _cipher(key: bytes) -> "AESGCM":
+    """Imports `cryptography` only for a key, because `replace_etcd.client` has to work without that package."""
+    from cryptography.hazmat.primitives.ciphers.aead import AESGCM  # noqa: PLC0415
+
+    return AESGCM(key)
 
 
 class Encryption(PayloadCodec):
@@ -87,7 +95,7 @@ class Encryption(PayloadCodec):
         if key_id not in keys:  # somebody has removed the input's key while the step runs
             key_id = newest
         nonce = os.urandom(NONCE_BYTES)
-        data = nonce + AESGCM(keys[key_id]).encrypt(nonce, payload.SerializeToString(), None)
+        data = nonce + _cipher(keys[key_id]).encrypt(nonce, payload.SerializeToString(), None)
         return Payload(metadata={"encoding": ENCODING, KEY_ID: key_id.encode()}, data=data)
 
     def decrypt(self, payload: Payload) -> Payload:
@@ -107,6 +115,8 @@ class Encryption(PayloadCodec):
             ) from None
 
     def _opened(self, payload: Payload, key_id: str) -> Payload:
+        from cryptography.exceptions import InvalidTag  # noqa: PLC0415 - see `_cipher`
+
         key = (self._keys.read() if self._keys else {}).get(key_id)
         if key is None:
             raise CannotDecrypt(
@@ -114,7 +124,7 @@ class Encryption(PayloadCodec):
                 f" file that {SETTING} names"
             )
         try:
-            data = AESGCM(key).decrypt(payload.data[:NONCE_BYTES], payload.data[NONCE_BYTES:], None)
+            data = _cipher(key).decrypt(payload.data[:NONCE_BYTES], payload.data[NONCE_BYTES:], None)
         except (InvalidTag, ValueError):
             raise CannotDecrypt(
                 f"Temporal's data cannot be decrypted with the key {key_id}: it was changed, or another key has the"

@@ -1,10 +1,9 @@
-"""Client calls for replacements and recoveries: start one, answer it, read its progress, and wait for its end.
+"""Client calls for replacements and recoveries: find or start one, read its progress, and wait for its end.
 
-The command line and the HTTP API share this module.
+`replace_etcd.client` is built on this module, which therefore imports no library but `temporalio` and `pydantic`.
 """
 
 import asyncio
-import builtins
 import json
 import re
 import time
@@ -29,8 +28,6 @@ from temporalio.client import (
     WorkflowFailureError,
     WorkflowHandle,
     WorkflowQueryFailedError,
-    WorkflowUpdateFailedError,
-    WorkflowUpdateRPCTimeoutOrCancelledError,
 )
 from temporalio.common import WorkflowIDConflictPolicy
 from temporalio.exceptions import (
@@ -41,10 +38,10 @@ from temporalio.exceptions import (
     TimeoutError,
     WorkflowAlreadyStartedError,
 )
-from temporalio.service import RPCError, RPCStatusCode
+from temporalio.service import RPCError
 
 from replace_etcd import stored
-from replace_etcd.models import Input, kinds
+from replace_etcd.models import kinds
 from replace_etcd.models.advice_text import as_markdown, printable
 from replace_etcd.models.commands import ours
 from replace_etcd.models.ending import in_short
@@ -60,11 +57,11 @@ from replace_etcd.models.result import Outcome, Progress, ReplacementResult, one
 from replace_etcd.models.situation import Situation
 from replace_etcd.models.step_words import doing
 from replace_etcd.models.transfer import TransferProgress
-from replace_etcd.runtime.waiting import waiting_for
 from replace_etcd.temporal import any_id, upgrades
 from replace_etcd.temporal.admin_clusters import prefix_of, usual_id
 from replace_etcd.temporal.search_attributes import FAILED_REPLICA, OUTCOME, PHASE, REQUESTED_BY
 from replace_etcd.temporal.task_queues import waits_of
+from replace_etcd.temporal.text_limits import TextLimits
 
 OF_WORKFLOWS = any_id.of_kinds(kinds.OF_ONE_ETCD)
 Request = ReplacementRequest | RecoveryRequest
@@ -114,22 +111,18 @@ class AttemptStatus:
         return in_short(self.report or self.words)
 
 
-class ReplacementAlreadyRunning(Exception):
-    """A replacement with this `run_id` is already running in the user cluster, possibly for another etcd cluster."""
+class ReplacementAlreadyRunning(ApplicationError):
+    """A replacement with this `run_id` is already running in the user cluster, possibly for another etcd cluster.
+
+    In a caller's workflow, an error that is not Temporal's would fail the workflow's task again and again.
+    """
 
     def __init__(self, workflow_id: str, run_id: str | None, replica: str = "") -> None:
         replaces = f" and replaces {replica}" if replica else ""
-        super().__init__(f"{workflow_id} is already running (run {run_id}){replaces}")
+        run = f" (run {run_id})" if run_id else ""
+        super().__init__(f"{workflow_id} is already running{run}{replaces}", non_retryable=True)
         self.workflow_id = workflow_id
         self.run_id = run_id
-
-
-class AnswerRejected(Exception):
-    """The replacement rejected an answer, or has already ended; the message says why."""
-
-    def __init__(self, why: str, *, is_running: bool = True) -> None:
-        super().__init__(why)
-        self.is_running = is_running
 
 
 def workflow_id(request: kinds.Request, admin_cluster: str = "") -> str:
@@ -191,6 +184,11 @@ def summary(request: kinds.Request) -> str:
     return kinds.of_request(request).summary(request)
 
 
+def short_summary(request: Request) -> str:
+    """The summary for a client without `TextLimits`. It has no free text, which could exceed the server's limit."""
+    return summary(request.model_copy(update={"incident": None}))
+
+
 def static_details(request: Request) -> str:
     """The fields of the request as Markdown, for the workflow's page in the Web UI."""
     lines = [f"**{as_markdown(summary(request))}**", ""]
@@ -227,16 +225,16 @@ async def _start_for_one_etcd(
         if other:
             replica = other.typed_search_attributes.get(FAILED_REPLICA)
             raise ReplacementAlreadyRunning(other.id, other.run_id, replica or "")
+    limits_texts = any(isinstance(each, TextLimits) for each in client.config()["interceptors"])
     try:
         started = await client.start_workflow(
             kind.workflow_type,
             payload(request),
             id=wanted,
             task_queue=task_queue,
-            result_type=stored.type_of(ReplacementResult),
             id_conflict_policy=WorkflowIDConflictPolicy.FAIL,
-            static_summary=summary(request),
-            static_details=static_details(request),
+            static_summary=summary(request) if limits_texts else short_summary(request),
+            static_details=static_details(request) if limits_texts else None,
             memo=memo,
         )
     except WorkflowAlreadyStartedError as error:
@@ -282,12 +280,12 @@ _STARTERS: dict[RunKind, Callable[..., Awaitable[Handle]]] = {
 def handle_to_follow(client: Client, kind: RunKind, workflow_id: str, run_id: str | None) -> Handle:
     """The handle that follows a run to its result; it has no run id if the run may continue as a new run."""
     run_id = None if kind.continues_as_new else run_id
-    return upgrades.FollowingHandle(client, workflow_id, run_id, stored.type_of(kind.result_model))
+    return upgrades.FollowingHandle(client, workflow_id, run_id, kind.result_model)
 
 
 def handle(client: Client, workflow_id: str, run_id: str | None) -> Handle:
     """The handle of one run; without a run id, of the newest run."""
-    return upgrades.FollowingHandle(client, workflow_id, run_id, stored.type_of(ReplacementResult))
+    return upgrades.FollowingHandle(client, workflow_id, run_id, ReplacementResult)
 
 
 async def has_worker(client: Client, task_queue: str) -> bool:
@@ -340,10 +338,9 @@ def outcome_of(run: WorkflowExecution) -> str | None:
 async def progress(run: Handle) -> Progress | None:
     """The progress of a run; None if no worker answers."""
     try:
-        answer: Progress = await run.query("progress", result_type=Progress, rpc_timeout=QUERY_TIMEOUT)
+        return Progress.model_validate(await run.query("progress", rpc_timeout=QUERY_TIMEOUT))
     except (RPCError, WorkflowQueryFailedError):
         return None
-    return answer
 
 
 async def requested_by(client: Client, run: WorkflowExecution) -> str:
@@ -434,54 +431,21 @@ async def _last_failure(described: WorkflowExecutionDescription, failure: Tempor
     return Failure(cause=message)
 
 
-async def answer(
-    run: Handle, update: str, argument: Input, *, within: timedelta, update_id: str | None = None
-) -> None:
-    """Send an update (`approve`, `decline`, `resolve`, `abort`, `confirm_node_down`).
-
-    Raises `AnswerRejected` if the replacement rejects the update or has ended. Raises `TimeoutError` if no worker
-    accepts the update in time; a worker may still accept it later.
-    """
-    try:
-        await _update(run, update, argument, within.total_seconds(), update_id)
-    except WorkflowUpdateFailedError as error:
-        raise AnswerRejected(str(error.cause)) from None
-    except RPCError as error:
-        if error.status is not RPCStatusCode.NOT_FOUND:
-            raise
-        why = f"{run.id} is not running: {error.message}; its status shows how it has ended"
-        raise AnswerRejected(why, is_running=False) from None
-
-
-async def _update(run: Handle, update: str, argument: Input, seconds: float, update_id: str | None) -> None:
-    try:
-        # An RPC timeout would not end the wait: the server responds to each call early, and the SDK then calls again.
-        async with asyncio.timeout(seconds):
-            with waiting_for("the run to accept the answer"):
-                await run.execute_update(update, argument, id=update_id)
-    except (WorkflowUpdateRPCTimeoutOrCancelledError, builtins.TimeoutError) as error:
-        if (task := asyncio.current_task()) and task.cancelling():  # by our caller, not by the time limit
-            raise asyncio.CancelledError from error
-        if isinstance(run, upgrades.FollowingHandle):
-            await run.keep_for_upgrade(update, argument)
-        raise builtins.TimeoutError(f"the answer was not accepted within {seconds:g} s") from error
-
-
 async def ending(run: Handle) -> Ending:
     """Wait until a run ends, and return how it ended."""
     try:
         result = await run.result()
     except WorkflowFailureError as error:
         if isinstance(error.cause, CancelledError):
-            return Ending(
-                Outcome.CANCELLED, kinds.of_type((await run.describe()).workflow_type).when_cancelled
-            )
-        return _failed(error.cause)
+            return ending_by(error.cause, kinds.of_type((await run.describe()).workflow_type))
+        return ending_by(error.cause)
     return Ending(result.outcome, result.reason, result)
 
 
-def _failed(cause: BaseException | None) -> Ending:
+def ending_by(cause: BaseException | None, kind: RunKind = kinds.REPLACEMENT) -> Ending:
     """Map the error of a failed run to its outcome, as docs/reference/contract.md#outcomes defines it."""
+    if isinstance(cause, CancelledError):
+        return Ending(Outcome.CANCELLED, kind.when_cancelled)
     if isinstance(cause, TerminatedError | TimeoutError):
         return Ending(Outcome.INTERRUPTED, f"ended from outside: {cause.message or 'no reason given'}")
     if not isinstance(cause, ApplicationError):

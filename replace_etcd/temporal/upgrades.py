@@ -15,17 +15,16 @@ from temporalio.client import (
     WorkflowExecutionStatus,
     WorkflowFailureError,
     WorkflowHandle,
-    WorkflowHistory,
     WorkflowHistoryEventFilterType,
     WorkflowUpdateFailedError,
 )
 from temporalio.exceptions import ApplicationError, TerminatedError
 from temporalio.service import RPCError, RPCStatusCode
 
-from replace_etcd.models import Input, kinds
+from replace_etcd import stored
+from replace_etcd.models import Input, Message, kinds
 from replace_etcd.models.workflow_format import FORMAT, MARKER_PREFIX, UNNUMBERED, UPGRADE
 from replace_etcd.temporal.any_id import literal
-from replace_etcd.temporal.encryption import decrypt, encryption_of
 
 FIRST_PAGE = 20
 ASKS_AGAIN = "an upgrade of replace-etcd has continued the run meanwhile, so answer when the run asks again"
@@ -73,14 +72,6 @@ async def audited_as(client: Client, run: WorkflowExecution) -> str:
     if first == run.run_id or kinds.of_type(run.workflow_type).continues_as_new:
         return first
     return await original_run_id(client, run.id, run.run_id)
-
-
-async def decrypted_history(client: Client, workflow_id: str, run_id: str) -> WorkflowHistory:
-    """Return a run's history with plain payloads."""
-    history = await client.get_workflow_handle(workflow_id, run_id=run_id).fetch_history()
-    for event in history.events:
-        decrypt(event, encryption_of(client.data_converter))
-    return history
 
 
 async def is_continued(client: Client, run: WorkflowExecution) -> bool:
@@ -161,8 +152,9 @@ async def _runs_of(client: Client, workflow_id: str) -> AsyncIterator[str]:
 class FollowingHandle(WorkflowHandle[Any, Any]):
     """A handle that moves to the next run if an upgrade terminates the run that it waits for."""
 
-    def __init__(self, client: Client, workflow_id: str, run_id: str | None, result_type: type) -> None:
-        super().__init__(client, workflow_id, run_id=run_id, result_run_id=run_id, result_type=result_type)
+    def __init__(self, client: Client, workflow_id: str, run_id: str | None, result: type[Message]) -> None:
+        super().__init__(client, workflow_id, run_id=run_id, result_run_id=run_id)
+        self._result_model = result
         self._given_run_id = run_id
 
     @property
@@ -174,7 +166,7 @@ class FollowingHandle(WorkflowHandle[Any, Any]):
         """Wait for the result of the run, or of the run that continues it."""
         while True:
             try:
-                return await super().result(**options)
+                return stored.read(self._result_model, await super().result(**options))
             except WorkflowFailureError as error:
                 if not (isinstance(error.cause, TerminatedError) and _says_upgrade(error.cause.message)):
                     raise
@@ -195,7 +187,7 @@ class FollowingHandle(WorkflowHandle[Any, Any]):
         events = await beginning_of(self._client, self.id, self._given_run_id or "")
         has_begun = any(event.HasField("workflow_task_completed_event_attributes") for event in events)
         if has_begun and max(map(format_in, events)) < FORMAT:
-            await self._send(self.signal, update, argument)
+            await self._send(self.signal, update, argument.dict())
 
     async def _send(
         self, send: Callable[..., Awaitable[Any]], update: Any, *args: Any, **options: Any

@@ -33,7 +33,16 @@ from tests.support.product import WITHIN, nothing_lost
 pytestmark = [*ON_REAL_NODES, pytest.mark.tier("all"), pytest.mark.needs("git")]
 
 ROOT = Path(__file__).parents[2]
-SOURCES = ("activities", "replace_etcd", "workflows", "lab", "worker.py", "README.md", "pyproject.toml")
+SOURCES = (
+    "activities",
+    "replace_etcd",
+    "workflows",
+    "lab",
+    "scripts",
+    "worker.py",
+    "README.md",
+    "pyproject.toml",
+)
 NOBODY = 65534
 USER = {"user": NOBODY, "group": NOBODY, "extra_groups": []} if os.geteuid() == 0 else {}
 # Root's own interpreter may be in a home that other users cannot read.

@@ -18,6 +18,7 @@ from replace_etcd.cli.options import Text, login_name, run_name
 from replace_etcd.cli.render.progress import Narrator
 from replace_etcd.cli.render.replacements import print_ending
 from replace_etcd.cli.render.text import print_lines
+from replace_etcd.client import AnswerRejected, answer_run
 from replace_etcd.models import Input, kinds, recovery
 from replace_etcd.models.answers import ARGUMENTS
 from replace_etcd.models.channel import Channel
@@ -194,10 +195,10 @@ async def _send(
 ) -> None:
     run = replacements.handle(client, described.id, described.run_id)
     try:
-        await replacements.answer(
+        await answer_run(
             run, update, argument, within=TIMEOUT, update_id=Channel.COMMAND_LINE.new_update_id()
         )
-    except replacements.AnswerRejected as error:
+    except AnswerRejected as error:
         raise CliError(f"the answer was rejected: {error}", Exit.REFUSED) from None
     except TimeoutError as error:
         await _explain_stall(client, described)

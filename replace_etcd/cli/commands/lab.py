@@ -166,7 +166,7 @@ def usage(layout: Layout, options: LabOptions) -> str:
         "First, in each other terminal:": _environment(layout),
         "Leave these two running:": [
             f"{server} --http-port 7243 --dynamic-config-value frontend.enableServerVersionCheck=false",
-            "python -m worker",
+            "replace-etcd worker",
         ],
         "Destroy a member, and replace it:": [
             f"replace-etcd lab break {second} --dir {directory}",

@@ -29,6 +29,7 @@ from replace_etcd.cli.render.plan import print_cluster, print_next_start
 from replace_etcd.cli.render.progress import Narrator, ProgressView
 from replace_etcd.cli.render.replacements import print_ending, print_failed_replicas, print_started, started
 from replace_etcd.cli.render.text import print_lines
+from replace_etcd.client import start_run
 from replace_etcd.models import kinds
 from replace_etcd.models.failed_replicas import (
     FailedReplicasResult,
@@ -395,7 +396,7 @@ def _workflow_id(request: Request) -> str:
 
 
 async def _start_workflow(client: Client, request: Request, task_queue: str) -> Run:
-    return await replacements.start(client, request, task_queue, wanted_id=_workflow_id(request))
+    return await start_run(client, request, task_queue=task_queue, id=_workflow_id(request))
 
 
 async def _fleet_result(run: Run) -> FailedReplicasResult | None:

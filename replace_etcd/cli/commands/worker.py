@@ -14,6 +14,6 @@ def worker() -> None:
     KUBECONFIG or of its pod. Exit codes: 0 stopped by a signal; 2 a setting is
     invalid, or a server cannot be used.
     """
-    from worker import main  # noqa: PLC0415 - slow to import, and not needed for --help
+    from replace_etcd.worker import main  # noqa: PLC0415 - slow to import, and not needed for --help
 
     raise typer.Exit(main())

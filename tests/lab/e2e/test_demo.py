@@ -127,7 +127,9 @@ async def test_lab_can_be_inspected_until_ctrl_c(demo: Demo) -> None:
 async def test_dead_worker_is_reported_with_its_last_output(demo: Demo) -> None:
     await demo.start(*SIMULATED)
     await demo.until("done   cordoning the node")
-    (worker,) = [pid for pid, command in marked_processes(str(demo.directory)) if "worker.py" in command]
+    (worker,) = [
+        pid for pid, command in marked_processes(str(demo.directory)) if "replace_etcd.worker" in command
+    ]
     os.kill(worker, signal.SIGKILL)
     assert await demo.end() == 1
     _, _, last_words = demo.text.partition("the worker has ended; its log ends with:")

@@ -22,10 +22,10 @@ from temporalio.client import WorkflowFailureError, WorkflowHandle
 from temporalio.exceptions import ApplicationError, CancelledError, TerminatedError
 from temporalio.service import RPCError, RPCStatusCode
 
+from replace_etcd.client import AnswerRejected, answer_run
 from replace_etcd.models import Input
 from replace_etcd.models.janitor import WORKFLOW_TYPE, RestoreResult
 from replace_etcd.models.result import EtcdNow, Outcome, ReplacementResult
-from replace_etcd.temporal import replacements
 from tests.lab.matrix.cells import Cell, Fault, Scenario, Way
 from tests.lab.matrix.hung_worker import restart_hung_worker
 from tests.lab.matrix.standstill import while_it_comes_on
@@ -333,8 +333,8 @@ class FaultyRun(ABC):
     async def _said(self, answers: list[tuple[str, Input]]) -> bool:
         """Whether an answer was accepted: the run may not have asked yet, or may ask something else."""
         for update, word in answers:
-            with suppress(replacements.AnswerRejected, RPCError, TimeoutError):
-                await replacements.answer(self._handle, update, word, within=ANSWER_WITHIN)
+            with suppress(AnswerRejected, RPCError, TimeoutError):
+                await answer_run(self._handle, update, word, within=ANSWER_WITHIN)
                 return True
         return False
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -29,11 +30,19 @@ from tests.support.clients.demo_report import holds
 from tests.support.waiting import until
 
 ROOT = Path(__file__).parents[3]
-PRODUCT = ("activities", "replace_etcd", "worker.py", "workflows")
-SOURCES = (*PRODUCT, "lab", "README.md", "pyproject.toml")
+MOVED = ("activities", "worker.py", "workflows")
+SOURCES = (*MOVED, "replace_etcd", "lab", "scripts", "README.md", "pyproject.toml")
 LAB = "replace_etcd/extras/lab"
 COMPILED = "__pycache__"
-WHERE = "from importlib.util import find_spec; print(find_spec('worker').origin)"
+WHERE = "from importlib.util import find_spec; print(find_spec('replace_etcd.worker').origin)"
+TOP_LEVEL_NAME = re.compile(
+    rb"""^ *(from|import) (activities|worker|workflows)\b|import_module\("worker|\("workflows\.""",
+    re.MULTILINE,
+)
+TEAM_WORKS = (
+    "import activities, worker, workflows; assert activities.OWNER == worker.OWNER == workflows.OWNER"
+)
+OURS_WORKS = "from replace_etcd.worker import WORKFLOWS, main, run"
 # The commit must not depend on the user's git configuration.
 COMMIT = ("-c", "user.name=test", "-c", "user.email=test@localhost", "commit", "--quiet", "--message", "x")
 
@@ -61,14 +70,65 @@ def files_of(name: str) -> set[str]:
     return {str(file.relative_to(ROOT)) for file in found if file.is_file() and COMPILED not in file.parts}
 
 
-def test_the_wheel_contains_the_product_and_the_lab_as_an_extra(tmp_path: Path) -> None:
+@pytest.fixture(scope="module")
+def wheel(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """The wheel is built from the source archive, so that archive is complete, too."""
-    _, built = build_packages(tmp_path)
-    with ZipFile(built) as wheel:
-        held = {name for name in wheel.namelist() if ".dist-info/" not in name}
-    product = set().union(*map(files_of, PRODUCT))
-    assert held == product | {name.replace("lab", LAB, 1) for name in files_of("lab")}
-    assert {f"{package}/py.typed" for package in PRODUCT if (ROOT / package).is_dir()} <= held
+    return build_packages(tmp_path_factory.mktemp("packages"))[1]
+
+
+def test_the_wheel_has_the_product_and_the_lab_in_one_package(wheel: Path) -> None:
+    with ZipFile(wheel) as opened:
+        held = {name: opened.read(name) for name in opened.namelist() if ".dist-info/" not in name}
+    moved = {f"replace_etcd/{name}" for top in MOVED for name in files_of(top)}
+    lab = {name.replace("lab", LAB, 1) for name in files_of("lab")}
+    assert set(held) == files_of("replace_etcd") | moved | lab
+    assert "replace_etcd/py.typed" in held
+    assert [name for name in held if name.endswith(".py") and TOP_LEVEL_NAME.search(held[name])] == []
+
+
+def team_wheel(folder: Path) -> Path:
+    """Build the wheel of a Temporal project that has the usual names; each module knows its owner."""
+    path = folder / "team-1-py3-none-any.whl"
+    files = dict.fromkeys(("workflows/__init__.py", "activities/__init__.py", "worker.py"), "OWNER = 'team'")
+    files["team-1.dist-info/METADATA"] = "Metadata-Version: 2.1\nName: team\nVersion: 1\n"
+    files["team-1.dist-info/WHEEL"] = "Wheel-Version: 1.0\nRoot-Is-Purelib: true\nTag: py3-none-any\n"
+    files["team-1.dist-info/RECORD"] = "".join(f"{name},,\n" for name in [*files, "team-1.dist-info/RECORD"])
+    with ZipFile(path, "w") as archive:
+        for name, text in files.items():
+            archive.writestr(name, text)
+    return path
+
+
+@pytest.mark.timeout(600)
+@pytest.mark.parametrize(
+    ("order", "removed"),
+    [
+        pytest.param(("team", "replace-etcd"), "replace-etcd", marks=pytest.mark.tier("ci")),
+        pytest.param(("team", "replace-etcd"), "team", marks=pytest.mark.tier("all")),
+        pytest.param(("replace-etcd", "team"), "replace-etcd", marks=pytest.mark.tier("all")),
+        pytest.param(("replace-etcd", "team"), "team", marks=pytest.mark.tier("all")),
+    ],
+)
+def test_a_project_with_the_usual_names_works_beside_ours(
+    order, removed, wheel: Path, tmp_path: Path
+) -> None:
+    """The working directory has such modules, too. Both programs are also imported by one process."""
+    wheels = {"team": team_wheel(tmp_path), "replace-etcd": wheel}
+    environment, project = tmp_path / "environment", tmp_path / "project"
+    python = environment / "bin" / "python"
+    with ZipFile(wheels["team"]) as archive:
+        archive.extractall(project)
+    new_environment(environment)
+    for name in order:
+        pip(environment, "install", "--no-index", "--no-deps", "--no-compile", wheels[name])
+    run(python, "-c", f"{TEAM_WORKS}; {OURS_WORKS}; {TEAM_WORKS}", folder=tmp_path)
+    command = [python, "-m", "replace_etcd.cli", "worker"]
+    refused = subprocess.run(
+        command, cwd=project, env={"REPLACE_ETCD_API_BURST": "0"}, capture_output=True, text=True, check=False
+    )
+    assert "REPLACE_ETCD_API_BURST" in refused.stdout + refused.stderr, "our worker has read its settings"
+    pip(environment, "uninstall", "--yes", removed)
+    run(python, "-c", OURS_WORKS if removed == "team" else TEAM_WORKS, folder=tmp_path)
 
 
 @pytest.mark.parametrize("words", [["demo"], ["lab", "status", "--dir", "x"]])
@@ -94,40 +154,42 @@ def repository(folder: Path) -> Path:
     return folder
 
 
-def installed(requirement: str, folder: Path) -> Path:
-    """Install the requirement in a new virtual environment, offline, with the current environment's dependencies."""
+def new_environment(folder: Path) -> Path:
+    """Create a virtual environment with the current environment's dependencies; return its site-packages."""
     venv.create(folder, symlinks=True)
     packages = Path(sysconfig.get_path("purelib", "venv", {"base": str(folder)}))
     dependencies = folder / "dependencies"
     dependencies.mkdir()
     for entry in Path(sysconfig.get_path("purelib")).iterdir():
-        if not entry.name.startswith(("replace_etcd", "worker", COMPILED)):
+        if not entry.name.startswith(("replace_etcd", COMPILED)):
             (dependencies / entry.name).symlink_to(entry)
     (packages / "dependencies.pth").write_text(str(dependencies))
-    python = folder / "bin" / "python"
-    pip = (sys.executable, "-m", "pip", "--python", python, "--disable-pip-version-check", "install")
-    run(*pip, "--no-index", "--no-build-isolation", requirement, folder=folder)
     return packages
 
 
+def pip(environment: Path, *words: str | Path) -> None:
+    options = ("--python", environment / "bin" / "python", "--disable-pip-version-check")
+    run(sys.executable, "-m", "pip", *options, *words, folder=environment)
+
+
 @pytest.fixture(scope="module")
-def installations(tmp_path_factory: pytest.TempPathFactory) -> Path:
+def installations(wheel: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
     """A folder with one virtual environment for each installation method."""
     folder = tmp_path_factory.mktemp("ways")
     source, elsewhere = folder / "source", folder / "elsewhere"
     source.mkdir()
     elsewhere.mkdir()
     git = f"git+file://localhost{repository(source)}"  # before 24.1, pip refuses a URL without a host after an @
-    _, wheel = build_packages(folder)
     requirements = {
         "file": f"replace-etcd[api,lab] @ {wheel.as_uri()}",
         "egg": f"{git}#egg=replace-etcd",
         "git": f"replace-etcd[api,lab] @ {git}",
     }
     for method, requirement in requirements.items():
-        packages = installed(requirement, folder / method)
+        packages = new_environment(folder / method)
+        pip(folder / method, "install", "--no-index", "--no-build-isolation", requirement)
         found = run(folder / method / "bin" / "python", "-c", WHERE, folder=elsewhere)
-        assert found.strip() == str(packages / "worker.py")
+        assert found.strip() == str(packages / "replace_etcd" / "worker.py")
     return folder
 
 
@@ -163,7 +225,7 @@ async def test_installations_from_a_wheel_and_an_egg_url_plan_a_replacement(
         client = await Client.connect(temporal.address)
         for method in ("file", "egg"):
             programs = installations / method / "bin"
-            command = (programs / "python", "-m", "worker")
+            command = (programs / "python", "-m", "replace_etcd.worker")
             worker = Component(f"worker-{method}", command, directory=tmp_path, environment=settings)
             await worker.start()
             try:

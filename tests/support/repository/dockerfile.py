@@ -88,6 +88,8 @@ def build(folder: Path, context: Path = ROOT) -> BuildStage:
         elif instruction == "COPY":
             *options, source, target = arguments.split()
             origin = stages[options[0].removeprefix("--from=")].root if options else context
+            if target.endswith("/"):
+                (stage.workdir / target).mkdir(exist_ok=True)
             _copy(origin / source.lstrip("/"), stage.workdir / target)
         elif instruction == "RUN" and not arguments.startswith(NEEDS_ROOT):
             for command in arguments.split(" && "):

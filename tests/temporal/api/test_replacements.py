@@ -250,7 +250,7 @@ class TestRepeatedStart:
 
         async with working(client, script):
             with monkeypatch.context() as patched:
-                patched.setattr(replacements, "start", unanswered)
+                patched.setattr("replace_etcd.client.start", unanswered)
                 first = await api.post("/v1/replacements", body, **key)
             (run,) = lost
             await replacements.ending(run)
@@ -266,7 +266,7 @@ class TestRepeatedStart:
     ) -> None:
         body, key = {"user_cluster": user_cluster}, {"Idempotency-Key": "k"}
         with monkeypatch.context() as patched:
-            patched.setattr(replacements, "start", unreachable)
+            patched.setattr("replace_etcd.client.start", unreachable)
             first = await api.post("/v1/replacements", body, **key)
         async with working(client, script):
             second = await api.post("/v1/replacements", body, **key)

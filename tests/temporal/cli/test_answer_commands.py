@@ -14,6 +14,7 @@ from temporalio.client import Client, WorkflowUpdateRPCTimeoutOrCancelledError
 from lab.temporal_server import TemporalServer
 from replace_etcd.cli.commands import answer as command
 from replace_etcd.cli.exits import CliError, Exit
+from replace_etcd.client import answer_run
 from replace_etcd.models.failed_replicas import FailedReplicasRequest
 from replace_etcd.models.request import ReplacementRequest, SignedReason
 from replace_etcd.models.result import EtcdNow
@@ -222,13 +223,13 @@ async def test_timeout_applies_to_the_whole_answer_and_not_to_each_call() -> Non
     run: Any = Unheard()
     async with asyncio.timeout(10):
         with pytest.raises(TimeoutError, match=r"within 0\.1 s"):
-            await replacements.answer(run, "abort", SignedReason(by="ann"), within=timedelta(seconds=0.1))
+            await answer_run(run, "abort", SignedReason(by="ann"), within=timedelta(seconds=0.1))
 
 
 async def test_ctrl_c_is_not_reported_as_a_timeout() -> None:
     run: Any = Unheard()
     sending = asyncio.create_task(
-        replacements.answer(run, "abort", SignedReason(by="ann"), within=timedelta(seconds=60))
+        answer_run(run, "abort", SignedReason(by="ann"), within=timedelta(seconds=60))
     )
     await asyncio.wait_for(run.calls.wait(), 60)
     sending.cancel()

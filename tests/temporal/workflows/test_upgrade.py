@@ -27,6 +27,7 @@ from replace_etcd.audit.summary import summary_of
 from replace_etcd.cli import attend
 from replace_etcd.cli.exits import CliError
 from replace_etcd.cli.render.replacements import print_ending
+from replace_etcd.client import AnswerRejected, answer_run
 from replace_etcd.models import changed
 from replace_etcd.models.audit import EventKind
 from replace_etcd.models.channel import Channel
@@ -378,7 +379,7 @@ async def unanswered(team, run, update, argument):
     """Send an answer as the command line and the API do, while no worker runs."""
     addressed = replacements.handle(team.client, run.id, run.first_execution_run_id)
     with pytest.raises(TimeoutError, match="not accepted"):
-        await replacements.answer(addressed, update, argument, within=timedelta(seconds=0.5))
+        await answer_run(addressed, update, argument, within=timedelta(seconds=0.5))
 
 
 async def test_an_abort_that_times_out_between_the_workers_counts(team):
@@ -423,7 +424,7 @@ async def test_an_abort_that_is_addressed_to_the_reset_run_stops_its_successor(t
     addressed = replacements.handle(team.client, run.id, run.first_execution_run_id)
     async with team.upgraded():
         team.script.block("take_snapshot")
-        await replacements.answer(addressed, "abort", SignedReason(by="bob"), within=timedelta(minutes=1))
+        await answer_run(addressed, "abort", SignedReason(by="bob"), within=timedelta(minutes=1))
         assert (await ending(team, run)).outcome == "cancelled"
     assert "remove_member" not in team.script.calls
 
@@ -433,8 +434,8 @@ async def test_an_approval_that_is_addressed_to_the_reset_run_does_not_approve_t
     addressed = replacements.handle(team.client, run.id, run.first_execution_run_id)
     async with team.upgraded():
         await asked(newest(team, run), "approval")
-        with pytest.raises(replacements.AnswerRejected, match="an upgrade"):
-            await replacements.answer(addressed, "approve", Approval(**ANN), within=timedelta(minutes=1))
+        with pytest.raises(AnswerRejected, match="an upgrade"):
+            await answer_run(addressed, "approve", Approval(**ANN), within=timedelta(minutes=1))
         assert (await newest(team, run).query("progress"))["waiting_for"] == "approval"
 
 

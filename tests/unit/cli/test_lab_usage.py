@@ -34,7 +34,7 @@ def test_a_worker_serves_only_the_lab(tmp_path: Path) -> None:
     assert f"export KUBECONFIG={tmp_path}/kubeconfig\n" in said
     assert f"export REPLACE_ETCD_AUDIT=sqlite:///{tmp_path}/lab-audit.db\n" in said
     assert "export TEMPORAL_ADDRESS=127.0.0.1:7233\n" in said
-    assert "  python -m worker\n" in said
+    assert "  replace-etcd worker\n" in said
 
 
 def test_suggested_temporal_server_has_the_version_check_disabled(tmp_path: Path) -> None:

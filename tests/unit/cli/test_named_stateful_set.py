@@ -32,7 +32,7 @@ def sent(monkeypatch: pytest.MonkeyPatch) -> list[tuple[str, str | None]]:
     async def polls(*_: Any) -> bool:
         return True
 
-    monkeypatch.setattr(replacements, "start", start)
+    monkeypatch.setattr("replace_etcd.client.start", start)
     monkeypatch.setattr(replacements, "has_worker", polls)
     monkeypatch.setattr(replacements, "waits_have_worker", polls)
     monkeypatch.setattr(stalls, "missing_attributes", AsyncMock(return_value=None))

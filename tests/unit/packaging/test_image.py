@@ -22,7 +22,7 @@ def test_the_image_knows_its_version_and_has_the_command(tmp_path: Path) -> None
     assert image.run(f"python -c '{IMPORTS}; {INSTALLED}'") == f"{__version__}\n"
     assert "doctor" in image.run("replace-etcd --help")
     assert (image.workdir / "worker.py").is_file()
-    assert list((image.packages / "workflows").rglob("*.pyc"))
+    assert list((image.packages / "replace_etcd/workflows").rglob("*.pyc"))
     assert not (image.packages / "hatchling").exists()
     assert not (image.packages / "replace_etcd/extras/lab").exists()
 
@@ -35,8 +35,10 @@ def test_the_images_user_can_read_an_image_of_a_private_checkout(tmp_path: Path)
     context.mkdir()
     for name in re.findall(r"^!(\S+)", (ROOT / ".dockerignore").read_text(), re.MULTILINE):
         copy = shutil.copytree if (ROOT / name).is_dir() else shutil.copy
+        (context / name).parent.mkdir(exist_ok=True)
         copy(ROOT / name, context / name)
     subprocess.run(["chmod", "-R", "go=", context], check=True)
     image = dockerfile.build(tmp_path, context)
     ours = f"./* {image.packages}/* {image.environment}/bin/replace-etcd"
+    assert "worker cannot start" in image.run("REPLACE_ETCD_API_BURST=0 python worker.py 2>&1 || true")
     assert image.run(f"find {ours} ! -perm -o=r -o -type d ! -perm -o=x") == ""
