@@ -7,7 +7,6 @@ import os
 import re
 import shlex
 import subprocess
-from base64 import b64decode
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -31,7 +30,7 @@ from replace_etcd.preflight.credentials.rights import (
     template_rights,
 )
 from replace_etcd.settings import Settings
-from tests.support.clients.admin_shell import AdminShell, commands_of
+from tests.support.clients.admin_shell import AdminShell, commands_of, settings_of
 from tests.support.lab.control_plane import run_control_plane
 from tests.support.repository.documents import ROOT, page, rows, section
 from tests.support.rights.rbac import rights_of
@@ -296,17 +295,13 @@ def test_the_commands_install_a_worker_with_its_rights(cluster: AdminShell, way:
 @pytest.mark.timeout(600)
 @pytest.mark.needs("kubectl", "helm")
 def test_the_commands_install_a_worker_that_keeps_an_audit_and_snapshots(cluster: AdminShell) -> None:
-    (commands,) = commands_of("Helm with an audit and snapshots")
+    commands = "".join(commands_of("Helm with an audit and snapshots"))
     notes = cluster.run(f"WORKER_PASSWORD=unguessable\n{commands}")
     assert not re.search("audit|Snapshots|unguessable", notes)
 
     (worker,) = cluster.get("deployments", "-n replace-etcd")
-    container, environment = container_of(worker), {}
-    named = {one["metadata"]["name"]: one for one in cluster.get("configmaps,secrets", "-n replace-etcd")}
-    for source in container["envFrom"]:
-        ((kind, reference),) = source.items()
-        for name, value in named[reference["name"]]["data"].items():
-            environment[name] = b64decode(value).decode() if kind == "secretRef" else value
+    container = container_of(worker)
+    environment = settings_of(container, cluster.get("configmaps,secrets", "-n replace-etcd"))
     assert environment["REPLACE_ETCD_AUDIT"].startswith("postgresql://replace_etcd_worker@")
     assert environment["PGPASSWORD"] == "unguessable"
 
@@ -324,6 +319,7 @@ def test_the_commands_install_a_worker_that_keeps_an_audit_and_snapshots(cluster
 def test_the_commands_for_gke_on_prem_and_for_a_process(cluster: AdminShell) -> None:
     (with_helm,) = commands_of("Helm for GKE on-prem")
     (beside_kustomize,) = commands_of("Kustomize for GKE on-prem")
+    cluster.run("kubectl create namespace replace-etcd; cat >mtls.yaml", commands_of("Helm with mTLS")[1])
     with pytest.raises(AssertionError, match="move it from userClusters to namespaces"):
         cluster.run(with_helm.replace(USER_CLUSTERS[0], OTHER_PRODUCT))
     cluster.run(with_helm)

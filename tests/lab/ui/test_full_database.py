@@ -27,7 +27,7 @@ ALERT = {"alertname": "etcdDatabaseQuotaLowSpace", "job": "kube-etcd", "pod": FI
 
 
 async def test_alert_of_a_full_database_leads_to_its_repair(tmp_path):
-    permissions = chart("snapshotClaim", "recovery=true")
+    permissions = chart("recovery=true")
     async with (
         identity("real", tmp_path, whole_node=False, manifests=permissions, pod_management="Parallel") as who,
         running_product(connected_to(who.lab), tmp_path) as product,

@@ -4,6 +4,7 @@ import json
 import os
 import shutil
 import subprocess
+from base64 import b64decode
 from pathlib import Path
 from typing import Any
 
@@ -14,7 +15,8 @@ Json = dict[str, Any]
 WAYS = {
     "Helm": ("team/helm", "Install the chart"),
     "Helm with an audit and snapshots": ("team/helm", "Install with an audit and snapshots"),
-    "Helm for GKE on-prem": ("team/helm", "GKE on-prem"),
+    "Helm with mTLS": ("team/helm", "Connect to Temporal with mTLS"),
+    "Helm for GKE on-prem": ("team/gke-on-prem", "Install"),
     "Kustomize": ("team/kustomize", "Install the worker"),
     "Kustomize for GKE on-prem": ("team/kustomize", "GKE on-prem"),
     "Permissions of a process": ("team/compose", "Grant the permissions"),
@@ -52,6 +54,16 @@ class AdminShell:
         """The objects that `kubectl get` finds."""
         found: list[Json] = json.loads(self.run(f"kubectl get {' '.join(words)} --output json"))["items"]
         return found
+
+
+def settings_of(container: Json, sources: list[Json]) -> dict[str, str]:
+    """The variables that a container gets from these ConfigMaps and Secrets."""
+    named, environment = {source["metadata"]["name"]: source for source in sources}, {}
+    for source in container["envFrom"]:
+        ((kind, reference),) = source.items()
+        for name, value in named[reference["name"]]["data"].items():
+            environment[name] = b64decode(value).decode() if kind == "secretRef" else value
+    return environment
 
 
 def commands_of(way: str) -> list[str]:

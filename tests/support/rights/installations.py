@@ -1,4 +1,4 @@
-"""The permissions of each installation of docs/team/helm.md, with those of a recovery, for the lab's namespace."""
+"""The permissions of each installation with Helm in docs/team/, with those of a recovery, for the lab's namespace."""
 
 import shlex
 import subprocess
@@ -13,11 +13,11 @@ from tests.support.rights.rbac import FILE, RULES, rights_of
 CHART, GKE_CHART, TENANT, PROCESS = "the chart", "the chart for GKE", "the chart of a tenant", "rbac.yaml"
 
 
-def chart(marker="snapshotClaim", *values):
-    """Render the permissions with the values of the manual's `helm install` that has this word."""
-    lines = "".join(CODE_BLOCK.findall(page("team/helm"))).replace("\\\n", "").splitlines()
-    (line,) = [line for line in lines if line.startswith("helm install") and marker in line]
-    options = shlex.split(line.replace("my-etcd", NAMESPACE))[2:]
+def chart(*values, name="team/helm"):
+    """Render the permissions with the values of a page's `helm install` that has snapshots."""
+    lines = "".join(CODE_BLOCK.findall(page(name))).replace("\\\n", "").splitlines()
+    (line,) = [line for line in lines if line.startswith("helm install") and "snapshotClaim" in line]
+    options = shlex.split(line.replace("my-etcd", NAMESPACE).replace("--values mtls.yaml", ""))[2:]
     options += ["--show-only=templates/rbac.yaml", *(f"--set={value}" for value in values)]
     return subprocess.check_output(["helm", "template", *options], cwd=ROOT, text=True, timeout=120)
 
@@ -27,9 +27,9 @@ def installations():
     """By installation, its permissions. tests/unit/packaging shows that Kustomize grants the same as the chart."""
     files = [FILE, *FILE.parent.glob("recovery/*/rbac.yaml")]
     manifests = {
-        CHART: chart("snapshotClaim", "recovery=true"),
-        GKE_CHART: chart("userClusters", "recovery=true", "drill=true"),
-        TENANT: chart("snapshotClaim", "recovery=true", "clusterWide=false"),
+        CHART: chart("recovery=true"),
+        GKE_CHART: chart("recovery=true", name="team/gke-on-prem"),
+        TENANT: chart("recovery=true", "clusterWide=false"),
         PROCESS: "\n---\n".join(file.read_text() for file in files),
     }
     return {name: rights_in(text) for name, text in manifests.items()}

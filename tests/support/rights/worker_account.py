@@ -49,6 +49,11 @@ class Identity:
             await kubectl("apply", "-f", "-", feed=manifests)
         else:
             await kubectl("apply", "-f", str(FILE), *(() if whole_node else ("-l", ONLY_REPLICA)))
+        await self.write_kubeconfig()
+
+    async def write_kubeconfig(self) -> None:
+        """Write a kubeconfig with a token of the account, which must exist."""
+        kubectl = Kubectl(self.lab.kubeconfig, "", self._directory)
         token = await kubectl("create", "token", ACCOUNT, "--namespace", ACCOUNT)
         config = yaml.safe_load(self.lab.kubeconfig.read_text())
         config["users"][0]["user"] = {"token": token.strip()}
