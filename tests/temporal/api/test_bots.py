@@ -11,8 +11,8 @@ from replace_etcd.models.etcd_diagnosis import Cure, EtcdDiagnosis
 from replace_etcd.models.steps import PreflightResult
 from tests.support.clients.api import standing
 from tests.support.scripted.script import PLAN
+from tests.support.suite.log_lines import lines
 from tests.temporal.api.team import team
-from tests.unit.runtime.test_logs import lines
 
 __all__ = ["lines", "team"]
 

@@ -29,8 +29,8 @@ from replace_etcd.temporal.task_queues import waits_of
 from tests.support.clients.api import eventually
 from tests.support.clients.terminal import terminal, until_polled
 from tests.support.scripted.script import PLAN
+from tests.support.temporal.metrics import process
 from tests.support.waiting import until
-from tests.temporal.client.test_metrics import process
 from workflows.drill_etcd import DrillEtcd
 
 __all__ = ["terminal"]

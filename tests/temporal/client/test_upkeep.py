@@ -16,10 +16,10 @@ import worker
 from lab.temporal_server import DYNAMIC_CONFIG, running_temporal
 from replace_etcd.settings import Settings
 from replace_etcd.temporal import replacements, requirements, service, upkeep
+from tests.support.doubles.old_snapshots import OURS, Cluster, aged
 from tests.support.temporal.guarded_temporal import ONE_NAMESPACE_MAY_NOT, guarded
 from tests.support.temporal.servers import running
 from tests.support.waiting import until
-from tests.unit.snapshot.test_retention import OURS, Cluster, aged
 
 AT_ONCE = {
     "system.namespaceCacheRefreshInterval": "100ms",

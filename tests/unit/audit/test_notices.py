@@ -15,7 +15,7 @@ from temporalio.testing import ActivityEnvironment
 
 from activities.notifications import NotificationActivities
 from replace_etcd.audit.receivers import SEVERITIES, Receivers, pagerduty
-from replace_etcd.models.notice import Notice, WaitReason
+from replace_etcd.models.notice import DrillEvent, Notice, WaitReason
 from replace_etcd.models.result import Outcome
 from replace_etcd.models.steps import NoticeInput
 from replace_etcd.settings import Settings
@@ -153,7 +153,8 @@ async def test_worse_event_pages_anew_and_a_good_end_resolves_all(receiver: Rece
     keys = dict(zip(SEVERITIES, (each["dedup_key"] for each in events), strict=False))
     assert keys[WaitReason.WAITING_FOR_APPROVAL] == "replace-etcd/replace-etcd.user-cluster-1", "as released"
     assert len({keys[each] for each in (*WaitReason, Outcome.LEFT_INCOMPLETE, Outcome.INTERRUPTED)}) == 4
-    assert {each["dedup_key"] for each in events if each["event_action"] == "resolve"} >= set(keys.values())
+    resolved = {each["dedup_key"] for each in events if each["event_action"] == "resolve"}
+    assert set(keys.values()) - resolved == {keys[DrillEvent.FAILED]}, "only a drill resolves a drill's alert"
 
 
 @pytest.mark.parametrize("admin_cluster", ["", "berlin"])

@@ -3,7 +3,6 @@
 import io
 import json
 import logging
-from collections.abc import Iterator
 
 import pytest
 from temporalio import activity
@@ -15,18 +14,9 @@ from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.steps import StepResult
 from replace_etcd.runtime import logs
 from replace_etcd.runtime.defects import DEFECT
+from tests.support.suite.log_lines import lines
 
-
-@pytest.fixture
-def lines() -> Iterator[io.StringIO]:
-    """What is logged, as JSON lines; the root logger is as before afterwards."""
-    root = logging.getLogger()
-    handlers, level = root.handlers, root.level
-    logs.configure("json")
-    stream = io.StringIO()
-    root.handlers[0].setStream(stream)  # type: ignore[attr-defined]
-    yield stream
-    root.handlers, root.level = handlers, level
+__all__ = ["lines"]
 
 
 class LastInterceptor(ActivityInboundInterceptor):

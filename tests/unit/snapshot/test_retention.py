@@ -1,8 +1,6 @@
 """Which snapshots a worker deletes."""
 
 import asyncio
-import os
-import time
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -10,28 +8,10 @@ import pytest
 from pydantic import ValidationError
 
 from activities.snapshot import _path
-from replace_etcd.models.errors import Forbidden
 from replace_etcd.recovery.volumes.fetching import name_of_copy
 from replace_etcd.settings import Settings
 from replace_etcd.snapshot import retention
-
-DAY = 86400
-OURS = "20260101T000000Z-9b1c2d3e-kube-etcd-0"
-
-
-def aged(file, days):
-    file.parent.mkdir(parents=True, exist_ok=True)
-    file.touch()
-    os.utime(file, (0, time.time() - days * DAY))
-    return file
-
-
-class Cluster:
-    async def get(self, _kind, name, namespace):
-        if namespace == "forbidden":
-            raise Forbidden(403, "Forbidden", "no")
-        records = {"replacing": "kube-etcd-replacement", "recovering": "kube-etcd-replacement-recovery"}
-        return {} if records.get(namespace) == name else None
+from tests.support.doubles.old_snapshots import OURS, Cluster, aged
 
 
 async def first_round(monkeypatch, **settings):
