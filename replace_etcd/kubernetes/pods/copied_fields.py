@@ -5,6 +5,7 @@ lists here name what is left out.
 """
 
 from replace_etcd.kubernetes.objects import Container, EnvVar, Object, PodTemplate
+from replace_etcd.kubernetes.shapes.container_options import OBSERVED
 
 _OF_MEMBER = (
     *(
@@ -60,7 +61,7 @@ def spec_of_utility(template: PodTemplate) -> Object:
 
 def container_of_trial(container: Container) -> Object:
     """Return the container without its process, its devices, and the variables that an init container provides."""
-    fields = _without(container.json, *_OF_PROCESS)
+    fields = _without(container.json, *_OF_PROCESS, OBSERVED)
     if container.env:
         fields["env"] = [variable.json for variable in container.env if not is_from_file(variable)]
     if container.resources:

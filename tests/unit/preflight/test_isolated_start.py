@@ -1,5 +1,6 @@
 """Which crash gets a start without the data, what isolates that start, and which result refuses a replacement."""
 
+import json
 from dataclasses import replace
 from types import SimpleNamespace
 
@@ -9,7 +10,7 @@ from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.kubernetes.objects import Container
 from replace_etcd.kubernetes.pods.isolated_pod import exports_options, isolated_pod, lacks_inputs
 from replace_etcd.kubernetes.pods.new_pod import new_pod
-from replace_etcd.kubernetes.shapes.container_options import etcd_options
+from replace_etcd.kubernetes.shapes.container_options import OBSERVED, etcd_options
 from replace_etcd.kubernetes.shapes.pod_template import NotFound
 from replace_etcd.observation.value import Logs
 from replace_etcd.preflight.members.isolated_start import (
@@ -35,6 +36,14 @@ exec etcd --name ${POD} --initial-cluster $(peers | tr ' ' ,) \\
 def trial_of(etcd):
     target = TARGET.model_copy(update={"container": "etcd"})
     return isolated_pod(new_pod(etcd.stateful_set, "etcd-2"), target, Settings(), "node-3")
+
+
+def test_trial_of_a_pod_with_observed_options_can_be_sent():
+    pod = new_pod(Installed().stateful_set, "etcd-2")
+    etcd = pod.container_spec("etcd")
+    pod = pod.with_container(etcd.with_fields({OBSERVED: etcd_options(etcd)}))
+    trial = isolated_pod(pod, TARGET.model_copy(update={"container": "etcd"}), Settings(), "node-3")
+    assert OBSERVED not in json.dumps(trial.json)
 
 
 @pytest.mark.parametrize(
