@@ -67,7 +67,8 @@ def with_offer(
 def _with_wipe(expansion: Remedy, start: Command, pod: str) -> Remedy:
     """Nothing runs in the member's container, so only the run's own Pod can see which files fill the volume."""
     why = "the run measures the volume first, and removes no member unless the wipe frees enough room"
-    commands = [part for command in expansion.command_values for part in (", with ", command)]
+    patches = [command for step in expansion.advice.steps if not step.caption for command in step.commands]
+    commands = [part for command in patches for part in (", with ", command)]
     return Remedy.of(f"replace {pod}", start, why=why).otherwise(
         [f"if the room is not enough, {expansion.action}", *commands]
     )

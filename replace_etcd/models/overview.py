@@ -79,7 +79,9 @@ def _no_rollout(plan: Plan, target: ReplacementTarget) -> list[str]:
     is_exposed = any(
         (check.name, check.verdict) == (TEMPLATE_CHANGE, Verdict.OK) and check.remedy for check in plan.checks
     )
-    clause = f"leave rollouts on, so do not change the pod template of {target.stateful_set} during the run"
+    clause = (
+        f"not block rollouts: an upgrade, restart or sync of {target.stateful_set} now can cost the quorum"
+    )
     return [clause] if is_exposed else []
 
 

@@ -18,7 +18,7 @@ from tests.support.etcd.scripted_etcd import ScriptedEtcd
 TOOLS = ScriptedEtcd().tools()
 
 
-def refusals_of_start(observed, in_place, source=None):
+def refusals_of_start(observed, in_place, source=None, *, is_named=False):
     """Run the preflight's checks of the members."""
     attempt = PreflightAttempt(TOOLS, ReplacementRequest(user_cluster="tenant", source=source))
     procedure = PlannedInPlace() if in_place else PlannedRunbook()
@@ -30,7 +30,7 @@ def refusals_of_start(observed, in_place, source=None):
             return etcd.checks
         checks = [
             *etcd.checks,
-            *check_cause(etcd.manifest, etcd.members, etcd.replica, etcd.resumption),
+            *check_cause(etcd.manifest, etcd.members, etcd.replica, etcd.resumption, is_named=is_named),
             *check_statuses_and_quorum(procedure, etcd, attempt.request.join_as),
             *check_alarms(observed.majority.alarms, etcd.members, etcd.replaced, etcd.resumption).checks,
         ]

@@ -6,8 +6,10 @@ from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.kubernetes.objects import PersistentVolume, Pod
 from replace_etcd.observation.value import Logs, NodeEvidence
 from tests.unit.diagnosis import examples as ex
+from tests.unit.diagnosis import recording
 from tests.unit.diagnosis.installed import Installed, crashes, serves
 from tests.unit.diagnosis.observations import SLOW, with_member
+from tests.unit.diagnosis.refusals import refusals_of_start
 
 TAINTED = NodeEvidence("node", is_ready=True, taints=("retired:NoSchedule",))
 UNSCHEDULED = {"type": "PodScheduled", "status": "False", "message": "1 node(s) were unschedulable"}
@@ -57,6 +59,7 @@ def test_full_volume_gets_a_replacement_that_measures_the_room():
     remedy = advice("damaged", **crash("write /data/0.tmp: no space left on device"))
     assert remedy.commands[0].endswith("start --user-cluster tenant --stateful-set etcd --replica etcd-1")
     assert "if the room is not enough, expand the volume" in remedy.afterwards
+    assert "describe" not in remedy.afterwards
 
 
 @pytest.mark.parametrize("fate", ["damaged", "removed"])
@@ -128,3 +131,9 @@ def test_no_move_is_offered_if_the_new_pod_would_lack_memory():
 )
 def test_confirmation_is_promised_only_for_a_volume_that_can_leave_the_dead_node(evidence, conclusion):
     assert conclusion in assess(with_member(["healthy", "node down", "healthy"], **evidence)).summary
+
+
+@pytest.mark.parametrize("is_named", [True, False])
+def test_member_on_a_full_volume_is_replaced_only_if_a_person_names_it(is_named):
+    observed = recording.load("old-log-files-pile-up")[0]
+    assert bool(refusals_of_start(observed, in_place=True, is_named=is_named)) is not is_named

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from replace_etcd.diagnosis.evidence.clues import NOT_KNOWN
+from replace_etcd.diagnosis.evidence.clues import NOT_KNOWN, clues_about
 from replace_etcd.diagnosis.evidence.etcd_log import error_of_script
 from replace_etcd.diagnosis.evidence.quoting import LONGEST_QUOTE, quoted
 from replace_etcd.diagnosis.next_action import assess
@@ -12,6 +12,7 @@ from replace_etcd.models.etcd_diagnosis import ActionKind
 from replace_etcd.observation.value import Logs
 from replace_etcd.runtime.shell_traces import Origin, without_traces
 from tests.unit.diagnosis import examples as ex
+from tests.unit.diagnosis import recording
 from tests.unit.diagnosis.observations import observation
 
 HELP = "USAGE:\n" + "      --dial-timeout=2s\tfail if the connection is refused\n" * 56 + "See the manual.\n"
@@ -135,3 +136,9 @@ def test_error_beside_a_secret_keeps_names_of_the_cluster(line, shown):
 
 def test_quote_with_a_hidden_word_says_where_to_read_it():
     assert "kubectl logs shows the whole line" in assess(with_scripts("cannot reach ***\n")).summary
+
+
+def test_names_are_not_ruled_out_by_a_trial_of_urls_that_the_member_does_not_dial():
+    observed = recording.load("short-names-stay-in-the-data")[0]
+    assert {each.reach.name for each in observed.peer_trials} == {"REACHED"}
+    assert not any("names" in each for each in clues_about(observed).ruled_out)

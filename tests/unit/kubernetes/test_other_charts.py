@@ -49,7 +49,7 @@ def test_only_a_certificate_that_etcd_signs_itself_is_not_verified(container: Ob
     access, *_ = accesses(started, Settings(), "space")
     command = etcdctl([], access, endpoint=access.endpoint, seconds=5)
     assert ("--insecure-skip-tls-verify=true" in command) is skips
-    assert any(word.startswith("--cert") for word in command) is not skips
+    assert any(word.startswith("--cert") for word in command) is ("--cert-file" in str(container))
 
 
 @pytest.mark.parametrize(

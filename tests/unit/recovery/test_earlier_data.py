@@ -197,5 +197,11 @@ def test_no_recovery_is_advised_until_the_last_member_has_looked_for_its_data(ev
     assert "recover" not in str(diagnosis.next.remedy)
 
 
+def test_rollouts_are_halted_before_an_edit_for_a_late_pod():
+    remedy = assess(with_late_pods(1, [ex.event("FailedMount", 'secret "certs" not found')])).next.remedy
+    assert remedy.action.startswith("stop rollouts")
+    assert "create the secret certs" in remedy.afterwards.lower()
+
+
 def test_one_member_without_data_shows_no_move():
     assert "The data directory has changed" not in assess(with_late_pods(2)).summary
