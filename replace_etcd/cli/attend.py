@@ -231,16 +231,16 @@ class Attendant:
         self._session.steps_may_run.set()
 
     async def _watch_machine(self) -> NoReturn:
-        while self._session.server.is_running:
+        server, state = self._session.server, self._session.state
+        while not (is_full := state.is_full) and server.is_running:
             self._note_sleep()
             await asyncio.sleep(POLL_SECONDS)
-        raise CliError(
-            [
-                f"the local Temporal server has exited{self._session.server.end_of_log()}\n",
-                *how_to_go_on(self._run, can_roll_back=False),
-            ],
-            Exit.FAILED,
+        cause = (
+            f"the disk of the state directory {state.directory} is full; free some space on that disk"
+            if is_full
+            else f"the local Temporal server has exited{server.end_of_log()}"
         )
+        raise CliError([f"{cause}\n", *how_to_go_on(self._run, can_roll_back=False)], Exit.FAILED)
 
     def _note_sleep(self) -> None:
         now = time.time()

@@ -4,6 +4,7 @@ import asyncio
 import fcntl
 import hashlib
 import os
+import shutil
 from dataclasses import dataclass
 from pathlib import Path
 from typing import IO
@@ -16,6 +17,7 @@ from replace_etcd.runtime.private_files import PRIVATE_FOLDER, close_to_others
 from replace_etcd.runtime.waiting import waiting_for
 from replace_etcd.settings import state_directory
 
+LEAST_FREE_BYTES = 2**20
 KNOWN_CLUSTER_SECONDS = 5.0
 """After this time without a response, the cluster that was last seen at the address is assumed."""
 
@@ -39,6 +41,11 @@ class State:
     def snapshots(self) -> Path:
         """The directory of snapshots, with a folder for each namespace."""
         return self.directory / "snapshots"
+
+    @property
+    def is_full(self) -> bool:
+        """Whether the file system has no room for Temporal's next write. Temporal's errors do not say so."""
+        return shutil.disk_usage(self.directory).free < LEAST_FREE_BYTES
 
     def lock_queue(self, task_queue: str) -> IO[bytes] | None:
         """Lock a task queue until the returned file is closed or the process ends; None if it is locked already."""

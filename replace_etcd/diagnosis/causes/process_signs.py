@@ -397,7 +397,7 @@ def last_line(case: Case) -> Evidence:
     if not case.has_only_script_log:
         return Evidence(facts=[ended], log=lines)
     if error := error_of_script(case.log):
-        hidden = [f"{HIDDEN} may be a secret; kubectl logs shows the whole line"] if HIDDEN in error else []
+        hidden = [f"{HIDDEN} may be a secret; the pod's log has the whole line"] if HIDDEN in error else []
         return Evidence(
             error, [ended, *hidden], log=lines if error in lines else [error], marks=Mark.QUOTES_ERROR
         )

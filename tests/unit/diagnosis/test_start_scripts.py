@@ -135,7 +135,7 @@ def test_error_beside_a_secret_keeps_names_of_the_cluster(line, shown):
 
 
 def test_quote_with_a_hidden_word_says_where_to_read_it():
-    assert "kubectl logs shows the whole line" in assess(with_scripts("cannot reach ***\n")).summary
+    assert "the pod's log has the whole line" in assess(with_scripts("cannot reach ***\n")).summary
 
 
 def test_names_are_not_ruled_out_by_a_trial_of_urls_that_the_member_does_not_dial():
