@@ -21,6 +21,7 @@ from replace_etcd.api.settings import ApiSettings
 from replace_etcd.observation.permissions import Right
 from replace_etcd.preflight.credentials.rights import (
     copy_rights,
+    drill_rights,
     event_rights,
     lock_rights,
     log_rights,
@@ -335,6 +336,7 @@ def test_the_commands_for_gke_on_prem_and_for_a_process(cluster: AdminShell) -> 
             *name_rights(name),
             *new_volume_rights(name),
             *copy_rights(Settings(), name),
+            *drill_rights(name),
         )
     }
     assert granted_in(cluster) == wanted
