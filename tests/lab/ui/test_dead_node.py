@@ -7,13 +7,14 @@ from playwright.async_api import expect
 
 from lab.options import LabOptions
 from replace_etcd.cli.commands.lab import ROOM_ELSEWHERE
-from tests.lab.e2e.test_new_volume import NODE, until
 from tests.lab.ui.incident import incident_tools
 from tests.support.backends.lab import lab_backend
 from tests.support.clients.browser import PHONE, chromium, follow, has_state, press, window
 from tests.support.product import NAMESPACE, running_product
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.needs("chromium"), pytest.mark.needs("alertmanager"), pytest.mark.timeout(600)]
+NODE = "node-2"
 
 
 @pytest.mark.tier("all")
@@ -21,7 +22,11 @@ async def test_plan_promises_no_confirmation_and_its_page_leads_to_the_move(tmp_
     async with running_product(lab_backend(LabOptions(**ROOM_ELSEWHERE)), tmp_path) as product:
         await product.destroy()
         await product.lab.power_off(NODE)
-        await until(product, lambda lab: not lab.nodes[NODE])
+
+        async def is_not_ready():
+            return not (await product.lab.status()).nodes[NODE]
+
+        await until(is_not_ready, within=180)
         async with incident_tools(product) as incident, chromium() as browser:
             await incident.fire(NAMESPACE)
             ann, bob = await window(browser, PHONE), await window(browser, PHONE)
