@@ -48,6 +48,11 @@ class DrillCluster:
         """This object, for a `Toolbox`."""
         return cast(AdminCluster, self)
 
+    @property
+    def has_had_pod(self) -> bool:
+        """Whether a quota may still count a Pod of this drill. Any other room that appears is a member's."""
+        return bool(self._pods)
+
     async def create(
         self,
         kind: Kind[R],

@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 from dataclasses import replace
 
+from replace_etcd.diagnosis import released_rollout
 from replace_etcd.drill.cluster import DrillCluster, Interrupted
 from replace_etcd.drill.edits import try_edits
 from replace_etcd.drill.pods import PodTrials
@@ -26,6 +27,10 @@ from replace_etcd.steps.toolbox import Toolbox
 AFTER_THE_STOP = "the stop of a pod, and all that follows: the removal, the wipe and the new member's start"
 LATER_EDITS = (
     "the edits that need an earlier edit, such as the record's updates, since a dry run stores nothing"
+)
+END_ROLLOUT = Remedy.of(
+    "finish the rollout while every member is healthy, or undo the change of the pod template",
+    why="a new member starts from the template, so the other members have to run it",
 )
 BEHIND_OBSTACLE = "the trials that follow an obstacle; repeat the drill after its remedy"
 
@@ -75,7 +80,7 @@ class Drill:
         replicas: Sequence[str | None] = [named]
         if stateful_set and stateful_set.replicas and not named:
             replicas = stateful_set.pod_names
-        pods = PodTrials(cluster.selectors)
+        pods = PodTrials(cluster)
         members, not_tried = list[DrilledMember](), list[str]()
         for replica in replicas:
             plan = await self._plan(cluster, replica, pods)
@@ -118,7 +123,9 @@ class Drill:
 
 
 def _for_healthy_etcd(check: Check, request: DrillRequest) -> Check:
-    """Refuse a drain that is blocked, for which a replacement waits in vain. Never advise removing a healthy member."""
+    """Return the check with advice for members that all serve. A blocked drain refuses: a replacement waits in vain."""
+    if (check.name, check.verdict) == (released_rollout.NAME, Verdict.REFUSE):
+        return Check.refuse(released_rollout.NAME, check.statements[:1], END_ROLLOUT)
     if (check.name, check.verdict) == (DRAIN, Verdict.WARN):
         remedy = Remedy.of("let the PodDisruptionBudgets of those pods admit an eviction").otherwise(
             "if that is not possible, use --drain replica, which moves no other pod"
@@ -128,6 +135,8 @@ def _for_healthy_etcd(check: Check, request: DrillRequest) -> Check:
         diagnose = ours("diagnose", user_cluster=request.user_cluster)
         remedy = Remedy.of("delete no pod, and follow the advice of the diagnosis", diagnose)
         return Check.of(check.name, check.verdict, check.statements, remedy)
+    if check.detailed_remedy:
+        return Check.of(check.name, check.verdict, check.statements, check.detailed_remedy.in_drill())
     return check
 
 

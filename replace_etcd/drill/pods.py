@@ -7,6 +7,7 @@ other containers. The preflight has tried the learner Pod's admission, and the t
 from contextlib import suppress
 from pathlib import Path
 
+from replace_etcd.drill.cluster import DrillCluster
 from replace_etcd.drill.edits import verdicts_of
 from replace_etcd.drill.scripts import why_unguarded
 from replace_etcd.etcd.client import output_of
@@ -30,6 +31,7 @@ from replace_etcd.models.drill import not_tried
 from replace_etcd.models.errors import (
     Forbidden,
     Invalid,
+    NotTried,
     NotYet,
     PreconditionFailed,
     SnapshotDamaged,
@@ -77,24 +79,36 @@ LET_THROUGH = Remedy.of(
     "let the NetworkPolicies and the DNS admit our Pods to the members",
     why="the setting REPLACE_ETCD_POD_LABELS gives our Pods further labels",
 )
+NOTHING_TRIED = "without a Pod, the drill has tried no image, volume, connection, snapshot or script"
+MAKE_ROOM = Remedy.of(
+    "let the cluster admit one small Pod beside the members",
+    why="a replacement may use the room of the pod that it stops, but a drill stops none",
+).then_start_again()
 NO_ROOM = ("Too many pods", "Insufficient ")
 """The scheduler's reasons if a node is full."""
 
 
 class PodTrials:
-    """The Pods of one drill, which takes one snapshot for all members. `selectors` are those of the Services."""
+    """The Pods of one drill, which takes one snapshot for all members."""
 
-    def __init__(self, selectors: list[dict[str, str]]) -> None:
-        self._selectors = selectors
+    def __init__(self, cluster: DrillCluster) -> None:
+        self._cluster = cluster
         self._has_snapshot = False
         self._is_cut_off = False
 
     async def run(self, attempt: PreflightAttempt, input: StepInput, listed: list[Member]) -> list[Check]:
         """Return the verdicts for one member. One Pod runs at a time, because a quota may have room for only one."""
-        checks = await verdicts_of(attempt, UTILITY_POD, self._in_utility_pod(attempt, input))
+        checks = await verdicts_of(attempt, UTILITY_POD, self._with_any_pod(attempt, input))
         if not (any_refusal(checks) or self._is_cut_off):
             checks += await verdicts_of(attempt, REHEARSAL, _try_new_member(attempt.tools, input, listed))
         return checks
+
+    async def _with_any_pod(self, attempt: PreflightAttempt, input: StepInput) -> list[Check]:
+        """A replacement may do without room beside the member, but a drill without a Pod must not pass."""
+        try:
+            return await self._in_utility_pod(attempt, input)
+        except NotTried as error:
+            return [Check.refuse(UTILITY_POD, [NOTHING_TRIED, error.message], MAKE_ROOM)]
 
     async def _in_utility_pod(self, attempt: PreflightAttempt, input: StepInput) -> list[Check]:
         tools, target = attempt.tools, input.target
@@ -105,12 +119,12 @@ class PodTrials:
         manifest = manifest.with_spec({"restartPolicy": "Never"})
         if target.has_one_pod:  # the learner Pod tolerates no more than the member's pod
             manifest = manifest.with_spec({"tolerations": target.tolerations})
-        async with lifecycle.temporary(tools, manifest, waits_for_quota=not target.has_one_pod) as created:
+        async with lifecycle.temporary(tools, manifest, waits_for_quota=self._cluster.has_had_pod) as created:
             pod = await lifecycle.until(tools, created, _is_decided, "has started", START_SECONDS)
             if _is_unschedulable(pod):
                 obstacle = lifecycle.obstacle_of(pod)
                 if target.has_one_pod and any(reason in obstacle.said for reason in NO_ROOM):
-                    return [not_tried(UTILITY_POD, f"{target.node} has room only once the member stops")]
+                    return [Check.refuse(UTILITY_POD, [NOTHING_TRIED, f"{target.node} is full"], MAKE_ROOM)]
                 raise PreconditionFailed(obstacle.prefixed(f"no Pod of ours can start on {target.node}"))
             image = await check_image(tools, target, pod)
             if image.verdict is Verdict.REFUSE:
@@ -143,7 +157,7 @@ class PodTrials:
             await must_reach_survivors(tools, target, pod)
         except NotYet as error:
             labels = target.pod_labels | tools.settings.pod_labels
-            if outside_services(labels, self._selectors) == labels:
+            if outside_services(labels, self._cluster.selectors) == labels:
                 raise PreconditionFailed(error.failure, remedies=[LET_THROUGH]) from error
             self._is_cut_off = True
             why = f"{error.failure.cause}, perhaps because a drill's Pod lacks the labels that a Service selects"
@@ -219,7 +233,7 @@ async def _try_new_member(tools: Toolbox, input: StepInput, listed: list[Member]
     own = new_pod(stateful_set, target.replica)
     checks: list[Check] = []
     if target.procedure.runs_learner_pod:
-        rehearsal = Rehearsal(tools, UNFENCED, input, target, own)
+        rehearsal = Rehearsal(tools, UNFENCED, input, target, own, is_drill=True)
         found = await rehearsal.wrapper()
         stopped = member.with_fields({"status": {"phase": "Failed"}})
         checks = await _compare_learner_pod(

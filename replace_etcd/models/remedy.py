@@ -166,6 +166,11 @@ class Remedy(Message):
         """Return the remedy for a run that is held: no new run can start until that run has ended."""
         return self._with_each(lambda step: changed(step, words=step.while_held or step.words))
 
+    def in_drill(self) -> Self:
+        """Return the remedy for a healthy etcd, on which the next run is another drill."""
+        again, repeat = parts_of(START_AGAIN), parts_of("repeat the drill")
+        return self._with_each(lambda step: changed(step, words=repeat) if step.words == again else step)
+
     def with_commands_in(self, spelling: Spelling) -> Self:
         """Return the remedy for display, with the commands of its steps in this spelling."""
         return self._with_each(

@@ -53,6 +53,12 @@ class Rehearsal:
     input: StepInput
     target: ReplacementTarget
     own: Pod
+    is_drill: bool = False
+    """Whether the member is healthy, so that an edit of the template may roll out as usual."""
+
+    @property
+    def _caution(self) -> str:
+        return "" if self.is_drill else KEEP_SURVIVORS
 
     async def wrapper(self) -> Wrapper | None:
         """Return the wrapper for the new member; None if it needs none, and so no rehearsal either."""
@@ -147,7 +153,7 @@ class Rehearsal:
         """Raise if another container has tried to change the members. In the learner Pod, it would succeed."""
         if changes := [*dict.fromkeys((await self._read(pod, wrapper.CHANGES)).splitlines())]:
             failure = Failure.of(*changes, "nobody else may change the members during the replacement")
-            remedy = Remedy.of("take that command out until the end of the replacement", why=KEEP_SURVIVORS)
+            remedy = Remedy.of("take that command out until the end of the replacement", why=self._caution)
             raise final_error(
                 self.target, failure.prefixed("without etcd's data").with_remedies(remedy.then_start_again())
             )
@@ -182,7 +188,7 @@ class Rehearsal:
     def _not_started(self, failure: Failure) -> ReplacementError:
         remedy = Remedy.of(
             f"change the script so that it starts etcd as member {self.target.member_name} without etcd's data",
-            why=KEEP_SURVIVORS,
+            why=self._caution,
         )
         target = self.input.target
         if others := ", ".join(name for name in target.replicas if name != self.target.replica):
@@ -191,7 +197,7 @@ class Rehearsal:
             )
         # The plan refuses a template that no pod has run, so the failed pod has to be re-created. The other failed
         # pods are left alone, because a stopped pod has no log that shows its options.
-        if not (target.is_removed or target.trial_claim):
+        if not (target.is_removed or target.trial_claim or self.is_drill):
             remedy = remedy.then(
                 f"delete pod {target.replica} if you have edited the pod template, so that it runs the new script"
             )

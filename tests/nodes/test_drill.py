@@ -108,6 +108,21 @@ async def test_a_drill_finds_a_utility_image_that_does_not_exist(product):
         assert "REPLACE_ETCD_UTILITY_IMAGE" in obstacle["way_out"]
 
 
+async def test_a_drill_that_can_start_no_pod_does_not_pass(product):
+    kubectl = product.backend.kubectl
+    async with continuing(product, "drill", WITH_SCRIPT):
+        pods = len(await product.kube.list("pods", NAMESPACE))
+        await kubectl("create", "quota", "full", f"--hard=pods={pods}")
+        try:
+            await kubectl("wait", "quota/full", f"--for=jsonpath={{.status.used.pods}}={pods}")
+            code, result = await drill(product, "--replica", FAILED, "--procedure", "in-place")
+        finally:
+            await kubectl("delete", "quota", "full")
+        (obstacle,) = result["obstacles"]
+        assert (code, "exceeded quota" in obstacle["evidence"]) == (Exit.REFUSED, True)
+        assert obstacle["way_out"].endswith("repeat the drill")
+
+
 async def begin(product):
     """Start a drill of every member; return its run, and a Pod of it that mounts a member's claim."""
     run = await drills.start(product.client, DrillRequest(user_cluster=NAMESPACE), "replace-etcd")

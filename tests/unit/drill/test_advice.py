@@ -1,0 +1,27 @@
+"""A replacement's advice is for a failed member. A drill gives none that would harm or mislead a healthy etcd."""
+
+from replace_etcd.diagnosis import released_rollout
+from replace_etcd.drill.members import _for_healthy_etcd
+from replace_etcd.models.drill import DrillRequest
+from replace_etcd.models.plan import DRAIN, Check
+from replace_etcd.models.remedy import Remedy
+
+REQUEST = DrillRequest(user_cluster="a")
+
+
+def test_the_last_step_is_another_drill():
+    check = Check.refuse("quota", "it is full", Remedy.of("raise it").then_start_again())
+    assert _for_healthy_etcd(check, REQUEST).remedy == "raise it, then repeat the drill"
+
+
+def test_a_rollout_is_to_be_finished_and_no_member_is_said_to_fail():
+    check = Check.refuse(
+        released_rollout.NAME, ["two pods are behind", "that may be why it fails"], "halt it"
+    )
+    advised = _for_healthy_etcd(check, REQUEST)
+    assert advised.evidence == "two pods are behind"
+    assert "Finish the rollout" in advised.remedy
+
+
+def test_a_blocked_drain_is_an_obstacle():
+    assert _for_healthy_etcd(Check.warn(DRAIN, "a budget admits no eviction"), REQUEST).verdict == "refuse"
