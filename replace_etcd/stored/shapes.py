@@ -59,4 +59,18 @@ def with_upgraded_fields(annotations: dict[str, Any], data: dict[str, Any]) -> d
 
 @cache
 def _fields_of(model: type[BaseModel]) -> dict[str, Any]:
-    return {field.alias or name: field.annotation for name, field in model.model_fields.items()}
+    """Return the annotations of the fields that may need an upgrade."""
+    fields = {field.alias or name: field.annotation for name, field in model.model_fields.items()}
+    return {name: annotation for name, annotation in fields.items() if _has_upgrade(annotation, set())}
+
+
+def _has_upgrade(annotation: Any, seen: set[type]) -> bool:
+    if get_origin(annotation) or not (isinstance(annotation, type) and issubclass(annotation, BaseModel)):
+        return any(_has_upgrade(each, seen) for each in get_args(annotation))
+    if annotation in seen:
+        return False
+    seen.add(annotation)
+    is_upgraded = any(issubclass(annotation, model) for model, _ in UPGRADES)
+    return is_upgraded or any(
+        _has_upgrade(each.annotation, seen) for each in annotation.model_fields.values()
+    )
