@@ -1,15 +1,23 @@
-"""Leaves out of a stored event what a run's summary does not read. No I/O.
+"""Leaves out of a stored event what a run's summary, or its line of the list, does not read. No I/O.
 
 Most of a run's bytes are the checks that have passed, and reading them as models would take most of an export's time.
 """
 
+from collections.abc import Callable
 from typing import Any
 
 from replace_etcd.models.audit import EventKind
 from replace_etcd.models.step_words import STEP_WORDS
 
+Abridgement = Callable[[str, dict[str, Any]], dict[str, Any]]
+"""Takes the kind of an event and its data."""
 OF_A_STEP = ("name", "started_at", "finished_at", "attempts", "acted_as")
 LISTS = ("checks", "members")
+
+
+def for_list(_kind: str, data: dict[str, Any]) -> dict[str, Any]:
+    """Return the data of an event without the run's result and situation."""
+    return {key: value for key, value in data.items() if key not in ("result", "situation", "found")}
 
 
 def for_summary(kind: str, data: dict[str, Any]) -> dict[str, Any]:

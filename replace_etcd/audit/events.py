@@ -9,7 +9,7 @@ from pydantic_core import from_json
 from sqlalchemy import ColumnElement, Connection, func, insert, select
 
 from replace_etcd.audit import chain
-from replace_etcd.audit.abridgement import for_summary
+from replace_etcd.audit.abridgement import Abridgement
 from replace_etcd.audit.log import OF_THE_JANITOR
 from replace_etcd.audit.schema import events, heads, lock_appends
 from replace_etcd.models.audit import AuditEvent, EventKind
@@ -72,13 +72,13 @@ def rows_of_runs(
     return {run_id: [*of_run] for run_id, of_run in groupby(rows, attrgetter("run_id"))}
 
 
-def events_in(rows: Iterable[chain.Row], *, is_abridged: bool = False) -> list[AuditEvent]:
+def events_in(rows: Iterable[chain.Row], abridged: Abridgement | None = None) -> list[AuditEvent]:
     """Read the events of one run, in the order in which they have happened.
 
     A reset delivers some of the events that the run has numbered late, and an import adds a run's last steps after the
     janitor's events.
     """
-    stored = sorted((_event(row, is_abridged) for row in rows), key=_is_written_afterwards)
+    stored = sorted((_event(row, abridged) for row in rows), key=_is_written_afterwards)
     own = iter(sorted((event for event in stored if event.key.isdecimal()), key=lambda event: int(event.key)))
     return [next(own) if event.key.isdecimal() else event for event in stored]
 
@@ -87,11 +87,11 @@ def _is_written_afterwards(event: AuditEvent) -> bool:
     return OF_THE_JANITOR in event.key or event.key == EventKind.INTERRUPTED
 
 
-def _event(row: chain.Row, is_abridged: bool) -> AuditEvent:
+def _event(row: chain.Row, abridged: Abridgement | None) -> AuditEvent:
     data = from_json(row.body)
     fields = row._asdict()
     fields[ADMIN_CLUSTER] = data.pop(ADMIN_CLUSTER, "")
-    fields["data"] = for_summary(row.kind, data) if is_abridged else data
+    fields["data"] = abridged(row.kind, data) if abridged else data
     return upgraded_event(AuditEvent.model_validate(fields))
 
 

@@ -21,6 +21,7 @@ from sqlalchemy import (
 )
 
 from replace_etcd.audit import drill_views
+from replace_etcd.audit.abridgement import for_list, for_summary
 from replace_etcd.audit.chain import Row
 from replace_etcd.audit.drill_views import DrillDetails, DrillPage
 from replace_etcd.audit.events import ADMIN_CLUSTER, events_in, rows_of_runs, text_of
@@ -67,7 +68,7 @@ class StoredRun:
         """The run's line of the list."""
         if self.problem:
             return self._altered()
-        view = view_of(events_in([row for row in self.rows if row.kind not in LARGE] or self.rows))
+        view = view_of(events_in([row for row in self.rows if row.kind not in LARGE] or self.rows, for_list))
         plans = events_in(row for row in self.rows if row.kind == EventKind.PLANNED and view.action)
         steps = sum(row.kind == EventKind.STEP for row in self.rows)
         return changed(view, steps=steps, procedure=procedure_of_recovery(plans))
@@ -76,7 +77,7 @@ class StoredRun:
         """Return all about the run, or only what its summary needs."""
         if self.problem:
             return ReplacementDetails(replacement=self.view)
-        return details_of(events_in(self.rows, is_abridged=is_abridged))
+        return details_of(events_in(self.rows, for_summary if is_abridged else None))
 
     @property
     def is_drill(self) -> bool:
