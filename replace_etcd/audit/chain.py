@@ -93,9 +93,13 @@ def problems_of_rows(rows: Iterable[Row]) -> Iterator[str]:
             yield f"run {row.run_id}: event {row.number} follows event {number}: an event is missing"
         elif row.previous != previous:
             yield f"{_where(row)} does not follow the event before it: an event was reordered or replaced"
-        if _sha256(row[1:-1]) != row.hash:
-            yield f"{_where(row)} was changed"
+        yield from changed_rows([row])
         before = row
+
+
+def changed_rows(rows: Iterable[Row]) -> Iterator[str]:
+    """Name each event whose hash is not that of its fields."""
+    return (f"{_where(row)} was changed" for row in rows if _sha256(row[1:-1]) != row.hash)
 
 
 def _where(row: Row) -> str:

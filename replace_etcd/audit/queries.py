@@ -2,7 +2,7 @@
 
 import base64
 import json
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import datetime
@@ -22,7 +22,7 @@ from sqlalchemy import (
 
 from replace_etcd.audit import drill_views
 from replace_etcd.audit.abridgement import for_list, for_summary
-from replace_etcd.audit.chain import Row
+from replace_etcd.audit.chain import Row, changed_rows
 from replace_etcd.audit.drill_views import DrillDetails, DrillPage
 from replace_etcd.audit.events import ADMIN_CLUSTER, events_in, rows_of_runs, text_of
 from replace_etcd.audit.schema import FIRST, OF_PEOPLE, AuditDatabase, events
@@ -103,11 +103,20 @@ class StoredRun:
         )
 
 
+Reader = Callable[[Connection, Sequence[str]], Sequence[StoredRun]]
+
+
 def stored_runs(connection: Connection, run_ids: Sequence[str]) -> Sequence[StoredRun]:
     """Read those of these runs that the audit has, and check their hashes."""
     rows = rows_of_runs(connection, run_ids)
     problems = problems_of_runs(connection, rows)
     return [StoredRun(rows[run_id], problems.get(run_id, "")) for run_id in run_ids if run_id in rows]
+
+
+def counted_runs(connection: Connection, run_ids: Sequence[str]) -> Sequence[StoredRun]:
+    """Read these runs without their plans and steps, which no count needs, and check the hash of each row."""
+    found = rows_of_runs(connection, run_ids, or_(events.c.kind.not_in(LARGE), events.c.number == FIRST))
+    return [StoredRun(rows, next(changed_rows(rows), "")) for rows in found.values()]
 
 
 class Queries(AuditDatabase):
@@ -126,13 +135,17 @@ class Queries(AuditDatabase):
         """Every replacement that matches, the newest first."""
         return (run.view for run in self.each_stored(filters))
 
-    def each_stored(self, filters: Filters) -> Iterator[StoredRun]:
+    def each_to_count(self, filters: Filters) -> Iterator[ReplacementView]:
+        """Every replacement that matches, in no order, and without its procedure and its number of steps."""
+        return (run.view for run in self.each_stored(filters, counted_runs))
+
+    def each_stored(self, filters: Filters, read: Reader = stored_runs) -> Iterator[StoredRun]:
         """The rows of every replacement that matches, the newest first. Most callers want only the first few."""
         cursor, limit = None, MOST_MATCHES
         while True:
             with self._read() as connection:
                 run_ids, cursor = _page(connection, filters, limit, cursor)
-                runs = stored_runs(connection, run_ids)
+                runs = read(connection, run_ids)
             yield from runs
             if cursor is None:
                 return

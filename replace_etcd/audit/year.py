@@ -75,7 +75,7 @@ def year_of(store: AuditStore, number: int, filters: Filters) -> Year:
     begin = datetime(number, 1, 1, tzinfo=UTC)
     end = datetime(number + 1, 1, 1, tzinfo=UTC)
     period = {"since": max(begin, filters.since or begin), "until": min(end, filters.until or end)}
-    return sum_up(number, list(store.each(filters.model_copy(update=period))))
+    return sum_up(number, list(store.each_to_count(filters.model_copy(update=period))))
 
 
 def sum_up(number: int, runs: Sequence[ReplacementView]) -> Year:

@@ -52,6 +52,7 @@ async def list_page(request: Request, services: InjectedServices, _caller: Reade
         query = validated(PageQuery, **typed)
         filters = query.filters
         if request.url.path.endswith(".csv"):
+            request.state.time_limit.reschedule(None)  # a large audit takes longer than any other request
             return await _table(services, filters)
         if query.year is not None:
             number = datetime.now(UTC).year if query.year == "now" else query.year

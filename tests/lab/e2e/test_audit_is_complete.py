@@ -161,6 +161,20 @@ async def test_every_other_end(tmp_path, monkeypatch):
 
 @pytest.mark.tier("all")
 @pytest.mark.parametrize("procedure", ["in-place", "runbook"])
+async def test_history_that_ends_after_each_step(tmp_path, monkeypatch, procedure):
+    """Unlike a real termination, a cut of the history never comes late, and no janitor follows it."""
+    async with audited_lab(tmp_path, monkeypatch) as auditor:
+        run = await auditor.product.start(procedure=procedure)
+        await auditor.judge(run, "replaced")
+        (history,) = await (await auditor.product.toolbox()).runs.histories_of(run.id, [run.result_run_id])
+        (tmp_path / "history.json").write_text(history.to_json())
+    wrong = judge.after_each_step(history, judge.writes_in(tmp_path / "api-server.log"))
+    assert {"preflight", "remove_member", "wait_for_voter"} <= {*wrong}
+    assert {step: found for step, found in wrong.items() if found} == {}
+
+
+@pytest.mark.tier("all")
+@pytest.mark.parametrize("procedure", ["in-place", "runbook"])
 async def test_termination_after_each_step(tmp_path, monkeypatch, procedure):
     async with audited_lab(tmp_path, monkeypatch) as auditor:
         seen = []

@@ -7,7 +7,17 @@ says "perhaps". Locks, events and the run's own Pods are no changes.
 
 import json
 import re
+from datetime import UTC, datetime
 from urllib.parse import parse_qsl, urlsplit
+
+from temporalio.api.enums.v1 import EventType
+from temporalio.api.history.v1 import HistoryEvent
+from temporalio.client import WorkflowHistory
+
+from replace_etcd.audit.summary import summary_of
+from replace_etcd.audit.undelivered import all_events
+from replace_etcd.audit.views import details_of
+from replace_etcd.models.step_words import STEP_WORDS
 
 NO_CHANGES = ("events", "leases", "selfsubjectaccessreviews", "selfsubjectreviews", "selfsubjectrulesreviews")
 RECORDS = ("kube-etcd-replacement", "kube-etcd-replacement-recovery")
@@ -93,3 +103,26 @@ def differences(changed, made, made_earlier=()):
         and not any(re.search(subject, name) for subject, _ in {*made, *made_earlier})
     ]
     return [*lacking, *invented, *(line for line in changed if "may lack" in line)]
+
+
+def after_each_step(history, writes):
+    """End the history after each step, and return by step how its audit differs from the requests until then."""
+    names, wrong = {}, {}
+    for number, event in enumerate(history.events, start=1):
+        names[event.event_id] = event.activity_task_scheduled_event_attributes.activity_type.name
+        name = names.get(event.activity_task_completed_event_attributes.scheduled_event_id)
+        if name in STEP_WORDS:
+            at = event.event_time.ToDatetime(UTC)
+            end = HistoryEvent(
+                event_id=number + 1,
+                event_type=EventType.EVENT_TYPE_WORKFLOW_EXECUTION_TERMINATED,
+                event_time=event.event_time,
+                workflow_execution_terminated_event_attributes={"reason": "a cut"},
+            )
+            details = details_of(
+                all_events(WorkflowHistory(history.workflow_id, [*history.events[:number], end]))
+            )
+            sent = [each for each in writes if datetime.fromisoformat(each["requestReceivedTimestamp"]) <= at]
+            made = changes_by(sent, pods_created_by(writes))
+            wrong[name] = [*wrong.get(name, []), *differences(summary_of(details).changed, made)]
+    return wrong

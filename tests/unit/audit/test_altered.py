@@ -44,6 +44,9 @@ def test_altered_run_is_named_and_nothing_of_it_is_shown(store, url, change, tmp
     assert audit("show", "a").exit_code == 0
     listed = audit("list").stdout
     assert (listed.count("altered in the audit") >= 1, "eve" in listed) == (True, False)
+    if change in ("changed outcome", "another name"):
+        outcomes = json.loads(audit("year", "2026", "--json").stdout)["outcomes"]
+        assert outcomes == {"replaced": 2, "altered in the audit": 1}
     table = audit("export", "--format", "csv")
     rows = {row["run_id"]: row for row in csv.DictReader(io.StringIO(table.stdout))}
     assert (table.exit_code, rows["a"]["altered"], rows["b"]["outcome"]) == (1, "", "")
