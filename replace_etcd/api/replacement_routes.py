@@ -5,7 +5,7 @@ from functools import partial
 from typing import Annotated, Any
 
 from fastapi import APIRouter, Body, Depends, Header, Path, Query, Request, Response
-from pydantic import AfterValidator, BeforeValidator, Field, StringConstraints
+from pydantic import AfterValidator, Field, StringConstraints
 
 from replace_etcd.api import answer_routes as answers
 from replace_etcd.api import idempotent_start, lookup
@@ -17,7 +17,7 @@ from replace_etcd.api.state import ReplacementState, extend_for_wait, next_state
 from replace_etcd.audit.summary import SummarisedDetails, with_summary
 from replace_etcd.audit.views import Filters, Page
 from replace_etcd.models import BUILT_AT_ONCE, Input, Message
-from replace_etcd.models.durations import Seconds, with_its_day
+from replace_etcd.models.durations import Seconds
 from replace_etcd.models.recovery import RecoveryRequest
 from replace_etcd.models.request import DNS_LABEL, FreeText, ReplacementRequest, ReplicaName
 from replace_etcd.models.result import Outcome
@@ -145,9 +145,7 @@ class ListQuery(Input):
     outcome: Outcome | None = Field(default=None, description="only replacements with this outcome")
     person: FreeText | None = Field(default=None, description="who requested the replacement or answered it")
     since: Moment | None = Field(default=None, description="only replacements started at this time or later")
-    until: Annotated[Moment | None, BeforeValidator(with_its_day)] = Field(
-        default=None, description="only replacements started before this time; a date includes its day"
-    )
+    until: Moment | None = Field(default=None, description="only replacements started before this time")
     plans: bool = Field(default=False, description="include plans (dry runs)")
     limit: int = Field(default=50, ge=1, le=500, description="maximum number of runs on a page")
     cursor: Cursor | None = Field(default=None, description="next_cursor of the previous page")

@@ -15,7 +15,7 @@ from typing import Annotated, Any, Literal
 import typer
 
 from replace_etcd.cli import completion
-from replace_etcd.models.durations import EXAMPLES, parse_duration, with_its_day
+from replace_etcd.models.durations import EXAMPLES, parse_duration
 
 FaultName = Literal["corrupt-wal", "corrupt-db", "wipe", "hang"]
 DemoFaultName = Literal["corrupt-wal", "corrupt-db", "wipe", "hang", "quorum"]
@@ -123,20 +123,16 @@ def parse_time(text: str) -> datetime:
         ) from None
 
 
-def time_option(text: str, parser: Callable[[str], datetime] = parse_time) -> Any:
+def time_option(text: str) -> Any:
     """An option that takes a time, or a duration before now."""
-    return typer.Option(parser=parser, metavar="2h|TIME", help=text, show_default=False)
+    return typer.Option(parser=parse_time, metavar="2h|TIME", help=text, show_default=False)
 
 
 Since = Annotated[
     datetime | None, time_option("Only replacements started since then, or since that long ago.")
 ]
 Until = Annotated[
-    datetime | None,
-    time_option(
-        "Only replacements started before then, or before that long ago. A date includes its day.",
-        lambda text: parse_time(with_its_day(text)),
-    ),
+    datetime | None, time_option("Only replacements started before then, or before that long ago.")
 ]
 
 

@@ -1,8 +1,7 @@
 """Durations as users of kubectl write them (`90s`, `2h`, `1h30m`), with days and weeks added."""
 
 import re
-from contextlib import suppress
-from datetime import date, timedelta
+from datetime import timedelta
 from typing import Annotated, Any
 
 from pydantic import BeforeValidator
@@ -17,14 +16,6 @@ def parse_duration(text: str) -> timedelta | None:
     if "M" in text or not re.fullmatch(f"(?:{_PART}){{1,6}}", text := text.strip().lower()):
         return None
     return timedelta(seconds=sum(float(number) * UNITS[unit] for number, unit in re.findall(_PART, text)))
-
-
-def with_its_day(until: Any) -> Any:
-    """Return the end of a period. A date without a time includes its day, so it becomes the next midnight."""
-    if isinstance(until, str) and re.fullmatch(r"\d{4}-\d\d-\d\d", until.strip()):
-        with suppress(ValueError, OverflowError):  # the caller's parser refuses an invalid date
-            return f"{date.fromisoformat(until.strip()) + timedelta(days=1)}T00:00"
-    return until
 
 
 def _to_seconds(value: Any) -> Any:

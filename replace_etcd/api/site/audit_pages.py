@@ -1,15 +1,17 @@
 """`/replacements`: the audit as pages for a browser, and as a table for a spreadsheet."""
 
 import io
+import re
 from calendar import month_abbr
-from datetime import UTC, datetime
+from contextlib import suppress
+from datetime import UTC, date, datetime, timedelta
 from http import HTTPStatus
 from typing import Annotated, Any, Literal
 from urllib.parse import quote
 
 from fastapi import APIRouter, Request
 from fastapi.responses import HTMLResponse, Response
-from pydantic import Field
+from pydantic import Field, field_validator
 
 from replace_etcd.api import lookup
 from replace_etcd.api.authentication import Reader
@@ -34,6 +36,15 @@ class PageQuery(ListQuery):
     """The query of the HTML list."""
 
     year: Annotated[int, Field(ge=2000, le=9998)] | Literal["now"] | None = None
+
+    @field_validator("until", mode="before")
+    @classmethod
+    def _include_last_day(cls, until: str) -> str:
+        """The form asks for a last day, and that day ends at the next midnight."""
+        if re.fullmatch(r"\d{4}-\d\d-\d\d", until):
+            with suppress(ValueError, OverflowError):  # the field's type refuses an invalid date
+                return f"{date.fromisoformat(until) + timedelta(days=1)}T00:00"
+        return until
 
 
 @router.get("")

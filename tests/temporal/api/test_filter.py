@@ -69,7 +69,7 @@ def form_of(page):
         ({"outcome": "refused"}, {"early", "named"}),
         ({"outcome": "refused", "plans": "true"}, {"early", "named", "refused-plan"}),
         ({"outcome": "planned"}, {"plan"}),
-        ({"since": "2026-01-01", "until": "2026-01-31"}, {"first", "last"}),
+        ({"since": "2026-01-01", "until": "2026-02-01T00:00"}, {"first", "last"}),
         ({"until": "2026-01-31T12:00"}, {"first"}),
         ({"incident": "INC-2"}, {"last"}),
         ({"user_cluster": "user-cluster-1/kube-etcd"}, {"first", "last", "next", "early"}),
@@ -97,6 +97,14 @@ async def test_every_view_has_the_same_runs(api, apis, ann, monkeypatch, filters
     assert {
         json.loads(line)["run_id"] for line in (await to_thread(audit, "export")).splitlines()
     } == expected
+
+
+async def test_last_day_of_the_form_is_included(api, ann):
+    page = await ann.open("/replacements?since=2026-01-01&until=2026-01-31")
+    assert runs_on(page) == {"first", "last"}
+    assert runs_in((await ann.http.get("/replacements.csv", params=form_of(page))).text) == {"first", "last"}
+    listed = (await api.get("/v1/replacements", params={"until": "2026-02-01"})).json()
+    assert {run["run_id"] for run in listed["items"]} == {"first", "last"}
 
 
 async def test_spaces_around_a_value_are_ignored(ann):
