@@ -36,8 +36,11 @@ class DrillOptions:
     procedure: Annotated[
         options.ProcedureName | None, "Procedure to drill. Default: the one that start would choose."
     ] = None
+    join_as: Annotated[options.JoinAsName | None, "As for start."] = None
     pod_disruption_budget: options.Pdb = None
     drain: options.Drain = None
+    delete_emptydir_data: Annotated[bool, "As for start; the drill evicts no pod."] = False
+    force_drain: Annotated[bool, "As for start; the drill evicts no pod."] = False
     require_snapshot: Annotated[bool, "Fail if no snapshot can be stored."] = False
     client_secret: ClientSecret = None
     incident: Incident = None

@@ -16,11 +16,11 @@ MEMBER = DrilledMember(replica="kube-etcd-1", plan=PLAN)
 async def test_a_drill_that_passes_prints_the_plan_and_what_it_has_not_tried(client, terminal, script):
     script.answers["drill"] = Drilled(members=[MEMBER], not_tried=["the wipe"])
     async with working(client, script):
-        answer = await terminal("drill", "--user-cluster", "uc", "--replica", "kube-etcd-1")
+        answer = await terminal("drill", "--user-cluster", "uc", "--replica", "kube-etcd-1", "--force-drain")
     assert answer.code == 0, answer.err
     assert "remove member" in answer.out
     assert "not tried  the wipe" in answer.out
-    assert script.inputs["drill"]["replica"] == "kube-etcd-1"
+    assert (script.inputs["drill"]["replica"], script.inputs["drill"]["force_drain"]) == ("kube-etcd-1", True)
 
 
 async def test_an_obstacle_is_printed_with_its_remedy(client, terminal, script):

@@ -35,6 +35,7 @@ from replace_etcd.record.fence import Attempt
 from replace_etcd.recovery import for_recovery
 from replace_etcd.recovery.volumes.volume import MemberVolume
 from replace_etcd.settings import Settings
+from replace_etcd.snapshot import on_worker
 from replace_etcd.steps.toolbox import TemporalIdentity, Toolbox
 from replace_etcd.stored import record_from
 from replace_etcd.temporal.runs import Chain
@@ -55,6 +56,7 @@ CLASSES = {
     "NewMember": NewMember,
     "Refusals": Refusals,
     "cluster": MemoryCluster,
+    "on_worker": on_worker,
 }
 ROUTINE = {
     "until",

@@ -41,6 +41,7 @@ transfers = both(
         {
             "Transfers.turn": lambda *_: nullcontext(Named("transfer", directory="/snapshots", size=2**20)),
             "Transfers.reserve": None,
+            "on_worker.host": "worker",
         },
         folder_for=Path("/snapshots"),
         host="worker",
