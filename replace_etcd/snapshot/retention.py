@@ -18,7 +18,10 @@ from replace_etcd.models.errors import ReplacementError
 from replace_etcd.settings import Settings
 
 CHECK_SECONDS = 3600.0
-_OUR_NAME = re.compile(r"\d{8}T\d{6}Z-.+\.(db|json|db\.part)")
+_OUR_NAME = re.compile(
+    r"\d{8}T\d{6}Z-[0-9a-f]{8}-([-.a-z0-9]+-\d+|[0-9a-f]{4}-(recovery|running))\.(db|json|db\.part)"
+)
+"""The time, a part of the run's ID, and then a replacement's pod or the kind of a recovery's snapshot."""
 
 
 async def remove_old_snapshots(

@@ -31,7 +31,11 @@ async def test_only_our_old_files_of_finished_runs_are_deleted(tmp_path, monkeyp
     for suffix in (".db", ".json", ".db.part"):
         aged(tmp_path / "finished" / f"{OURS}{suffix}", 30.1)
     kept = {
-        aged(tmp_path / "finished" / f"{OURS}-younger.db", 29.9),
+        aged(tmp_path / "finished" / f"{OURS.replace('2026', '2027')}.db", 29.9),
+        aged(tmp_path / "finished" / f"{OURS}-keep.db", 400),
+        aged(tmp_path / "finished" / f"{OURS} (copy).db", 400),
+        aged(tmp_path / "finished" / "20260101T020000Z-nightly.db", 400),
+        aged(tmp_path / "finished" / "20260101T020000Z-kube-etcd-0.db", 400),
         aged(tmp_path / "finished" / "my backup.db", 400),
         aged(tmp_path / f"{OURS}.db", 400),
         aged(tmp_path / "finished" / f"{OURS}-old-data" / "member/snap/db", 400),
@@ -46,7 +50,8 @@ async def test_the_names_that_runs_give_are_recognised(tmp_path, monkeypatch):
     target = SimpleNamespace(user_cluster="finished", token="0123456789abcdef")
     input = SimpleNamespace(target=target, fence=SimpleNamespace(run_id=target.token))
     aged(_path(input, SimpleNamespace(pod="etcd-0"), tmp_path), 2)
-    aged(tmp_path / "finished" / name_of_copy(target, "recovery"), 2)
+    for kind in ("recovery", "running"):
+        aged(tmp_path / "finished" / name_of_copy(target, kind), 2)
     await first_round(monkeypatch, snapshot_dir=tmp_path, keep_snapshots_seconds="1d")
     assert files_in(tmp_path) == set()
 
@@ -58,7 +63,7 @@ async def test_nothing_is_deleted_by_default(tmp_path, monkeypatch):
 
 
 async def test_file_that_cannot_be_deleted_does_not_protect_the_others(tmp_path, monkeypatch):
-    files = [aged(tmp_path / "finished" / f"{OURS}-{number}.db", 2) for number in range(3)]
+    files = [aged(tmp_path / "finished" / f"{OURS[:-1]}{number}.db", 2) for number in range(3)]
     unlink = Path.unlink
 
     def refuse_one(file, missing_ok):
