@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping
 
+from replace_etcd.diagnosis.advice.combined import advise
 from replace_etcd.diagnosis.causes.table import incident_of
 from replace_etcd.diagnosis.changes.memory import is_autoscaled, shortfall_of
 from replace_etcd.diagnosis.changes.template_proof import has_unproved_template
@@ -56,9 +57,7 @@ def with_offer(
     move = f"move {member.name} to a new volume, and keep the old one"
     finding = incident_of(observed).findings.get(member.name)
     if finding and Mark.VOLUME_IS_GONE in finding.marks:
-        return Remedy.of(move, command).otherwise(
-            f"if that directory still exists somewhere, {remedy.action}"
-        )
+        return advise(move, command).otherwise(f"if that directory still exists somewhere, {remedy.action}")
     if failed and failed.cause is Cause.VOLUME_FULL:
         remedy = _with_wipe(remedy, ours("start", **which, replica=member.name), member.name)
     return remedy.because(why).otherwise([f"{condition}, {move}, with ", command])
@@ -69,8 +68,10 @@ def _with_wipe(expansion: Remedy, start: Command, pod: str) -> Remedy:
     why = "the run measures the volume first, and removes no member unless the wipe frees enough room"
     patches = [command for step in expansion.advice.steps if not step.caption for command in step.commands]
     commands = [part for command in patches for part in (", with ", command)]
-    return Remedy.of(f"replace {pod}", start, why=why).otherwise(
-        [f"if the room is not enough, {expansion.action}", *commands]
+    return (
+        advise(f"replace {pod}", start)
+        .because(why)
+        .otherwise([f"if the room is not enough, {expansion.action}", *commands])
     )
 
 

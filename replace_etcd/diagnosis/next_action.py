@@ -9,6 +9,7 @@ from itertools import filterfalse
 from replace_etcd.diagnosis.advice.account import ending_with, with_unread
 from replace_etcd.diagnosis.advice.combined import (
     DIAGNOSE_AGAIN,
+    advise,
     first_step,
     remedy_to_free_space,
     remedy_to_prove_template,
@@ -79,7 +80,7 @@ from replace_etcd.kubernetes.shapes.disaster_recovery import VARIABLE as DISASTE
 from replace_etcd.kubernetes.shapes.disaster_recovery import may_be_on
 from replace_etcd.kubernetes.shapes.hosted_etcd import read_etcd
 from replace_etcd.kubernetes.shapes.known_shapes import accepts_learners, recognise
-from replace_etcd.models.commands import Command, OurCommand, ours
+from replace_etcd.models.commands import OurCommand, ours
 from replace_etcd.models.data_volume import EmptyDir
 from replace_etcd.models.etcd_diagnosis import (
     ActionKind,
@@ -534,11 +535,6 @@ def _silent_leader(observed: Observation, survivors: ClusterHealth, failed: list
     leaders = [member for member in observed.majority.members or [] if followed == {member.id}]
     running = [pod for pod in failed if observed.member(pod).is_running]
     return next((pod for pod in running for leader in leaders if belongs_to(leader, pod)), None)
-
-
-def advise(sentence: Sentence, *commands: Command) -> Remedy:
-    """Return advice whose commands only read, or are commands of replace-etcd, which make their own checks."""
-    return Remedy.of(sentence, *commands)
 
 
 def _then_diagnose_again(remedy: Remedy, observed: Observation) -> Remedy:

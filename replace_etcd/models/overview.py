@@ -79,9 +79,7 @@ def _no_rollout(plan: Plan, target: ReplacementTarget) -> list[str]:
     is_exposed = any(
         (check.name, check.verdict) == (TEMPLATE_CHANGE, Verdict.OK) and check.remedy for check in plan.checks
     )
-    clause = (
-        f"not block rollouts: an upgrade, restart or sync of {target.stateful_set} now can cost the quorum"
-    )
+    clause = f"not block rollouts, so do not upgrade, restart or sync {target.stateful_set} now"
     return [clause] if is_exposed else []
 
 

@@ -27,7 +27,7 @@ from replace_etcd.kubernetes.edits.halted_rollout import halting
 from replace_etcd.kubernetes.edits.patches import as_patch
 from replace_etcd.kubernetes.objects import StatefulSet
 from replace_etcd.kubernetes.shapes.charts import helm_release_of
-from replace_etcd.models.commands import OurCommand, ours
+from replace_etcd.models.commands import Command, OurCommand, ours
 from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis
 from replace_etcd.models.in_words import as_sentence, enumerated
 from replace_etcd.models.remedy import Remedy, Sentence, joined
@@ -45,6 +45,11 @@ DIAGNOSE_AGAIN = "diagnose again"
 STOP_ROLLOUTS = "stop rollouts, so that your edit of the pod template restarts no pod"
 NOT_LISTED = ("deadline", "room", "action", "why", "otherwise")
 """The keys of `Finding.names` whose values are not enumerated: the greatest value stands for all members."""
+
+
+def advise(sentence: Sentence, *commands: Command) -> Remedy:
+    """Return advice whose commands only read, or are commands of replace-etcd, which make their own checks."""
+    return Remedy.of(sentence, *commands)
 
 
 def remedy_to_run_repair(incident: ObservedIncident) -> Remedy | None:

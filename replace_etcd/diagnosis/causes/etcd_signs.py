@@ -17,7 +17,7 @@ from replace_etcd.diagnosis.advice.combined import (
     repair_or,
 )
 from replace_etcd.diagnosis.advice.outside_template import READ_THE_LOGS
-from replace_etcd.diagnosis.causes import scaled_up
+from replace_etcd.diagnosis.causes import peer_urls, scaled_up
 from replace_etcd.diagnosis.causes.etcd_entry import Explanation
 from replace_etcd.diagnosis.causes.member_signs import have_different_data
 from replace_etcd.diagnosis.changes.earlier_data import (
@@ -47,13 +47,19 @@ from replace_etcd.diagnosis.repair.never_formed import (
 )
 from replace_etcd.etcd.etcdctl import ALL_MEMBERS, CORRUPT, NOSPACE, Alarm, alarms_in
 from replace_etcd.etcd.quorum import quorum
-from replace_etcd.kubernetes.kubectl_commands import kubectl
 from replace_etcd.kubernetes.shapes import probes
 from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis, MemberDiagnosis, Trait
 from replace_etcd.models.in_words import counted, enumerated
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.observation.value import MemberEvidence, Observation
 
+START_ANEW = (
+    Remedy.of("rename member/ in the data directory of each pod, such as to member.old")
+    .because(
+        "etcd keeps the peer URLs of its first start in that directory, and there are no keys to restore"
+    )
+    .then("delete the pods")
+)
 KEEPS_DATA = "a recovery starts each pod with its own data, and restores nothing"
 STARTS_HELD_BACK = Remedy.of("start the pods that OrderedReady holds back", why=KEEPS_DATA)
 WHOSE_DATA = Remedy.of(
@@ -106,8 +112,7 @@ def too_few_replicas(incident: ObservedIncident, _: EtcdDiagnosis) -> Explanatio
         f"StatefulSet {observed.name} has {counted(replicas, 'replica')}, but --initial-cluster also lists"
         f" {enumerated(missing)}."
     )
-    scale = kubectl(observed.namespace, "scale", "statefulset", observed.name, f"--replicas={size}")
-    remedy = Remedy.of(f"scale the StatefulSet to {size} replicas", scale).otherwise(
+    remedy = membership.remedy_to_scale(observed.namespace, observed.name, size, is_back=False).otherwise(
         f"if etcd is to have only {counted(replicas, 'member')}, take {enumerated(missing)} out of that list instead"
     )
     failed = {pod: each for pod, each in incident.own_causes.items() if Mark.QUOTES_ERROR in each.marks}
@@ -202,6 +207,8 @@ def _obstacle_to_forming(incident: ObservedIncident, found: EtcdDiagnosis) -> Ex
         return Explanation([text], repair or remedy_to_change_by_hand(observed.stateful_set, change))
     if not repair and (unpublished := unpublished_names(incident, found)):
         return unpublished
+    if not repair and (renamed := peer_urls.former_urls(observed)):
+        return Explanation([renamed[0]], START_ANEW)
     remedy = repair or remedy_to_repair(incident, findings)
     remedy = remedy or READ_THE_LOGS
     if found.clues and not repair:

@@ -14,6 +14,7 @@ from replace_etcd.diagnosis.evidence.clues import logged_urls
 from replace_etcd.diagnosis.evidence.etcd_log import peer_errors, unresolved_hosts
 from replace_etcd.diagnosis.evidence.quoting import quoted
 from replace_etcd.diagnosis.repair.membership import initial_cluster_of
+from replace_etcd.diagnosis.repair.never_formed import has_never_formed
 from replace_etcd.etcd.etcdctl import NOBODY, belongs_to, is_address
 from replace_etcd.kubernetes.shapes.dns_names import DnsNames, scheme_and_port
 from replace_etcd.models.in_words import enumerated
@@ -99,6 +100,11 @@ def unchecked_originals(observed: Observation) -> tuple[str, Remedy] | None:
 
 
 def renamed(observed: Observation) -> tuple[str, Remedy] | None:
+    """Return `former_urls`, unless the members have no keys: a recovery would find nothing to restore."""
+    return None if has_never_formed(observed) else former_urls(observed)
+
+
+def former_urls(observed: Observation) -> tuple[str, Remedy] | None:
     """Return the evidence that the members look for each other under former names, and the remedy."""
     if (found := _former_addresses(observed)) or observed.has_majority:
         return found

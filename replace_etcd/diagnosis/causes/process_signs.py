@@ -433,19 +433,18 @@ def stops_every_member(case: Case) -> bool:
 def script_needs_quorum(case: Case) -> Evidence | None:
     """The script waits for an answer of the cluster, which has no quorum while the script does not start etcd.
 
-    A script that may be adding its member is left out: its volume may be empty, and a restore would then cure it.
+    A script that may be adding its member is left out, and so is a script whose text is not in the pod: the volume may
+    be empty, and a restore would then cure it. An error that the script has passed over does not count.
     """
-    etcd, container = case.etcd, case.member.own_container
-    if (
-        etcd is None
-        or not case.has_only_script_log
-        or not _NO_QUORUM.search(error := error_of_script(case.log))
-    ):
+    etcd, text = case.etcd, " ".join(case.member.own_container.command_line)
+    if etcd is None or not case.has_only_script_log or "etcdctl" not in text or "member add" in text:
         return None
-    text = " ".join(container.command_line)
-    may_add = has_start_scripts(container) or ("member add" in text and "member update" not in text)
+    error, lines = error_of_script(case.log), last_lines(case.log)
+    is_stuck = error == lines[-1] or (error in lines and case.log.count(error) > 1)
     may_have_quorum = sum(map(may_serve, states_in(etcd).values())) >= etcd.quorum
-    return None if may_add or may_have_quorum else Evidence(error, log=last_lines(case.log))
+    return (
+        Evidence(error, log=lines) if is_stuck and _NO_QUORUM.search(error) and not may_have_quorum else None
+    )
 
 
 def script_of_one_member(case: Case) -> Evidence | None:

@@ -56,8 +56,8 @@ FINISH = "finish the replacement"
 NO_RESTART = "restart no member that serves"
 MAY_CURE = "A replacement may cure this. The old data is {fate}."
 ONLY_HERE = (
-    "They run the same pod template, so the cause lies in this member's volume or node. A replacement may cure this,"
-    " and tries the script before it removes the member."
+    "They run the same pod template, so the cause may lie in this member's volume or node. A replacement may cure"
+    " this, and tries the script before it removes the member."
 )
 UNRESOLVED = "{symptom}: a host name cannot be resolved"
 NO_PERMISSION = "{symptom}: etcd lacks the permission to access its files"
@@ -81,8 +81,8 @@ TABLE: list[EtcdEntry | Entry] = [
               beside_unknown=True),
     EtcdEntry("moved data directory", Explains.OUTAGE, etcd.moved_data, None, HAS_A_PAST),
     EtcdEntry("earlier volumes", Explains.OUTAGE, etcd.other_volumes, None, HAS_A_PAST),
-    EtcdEntry("former peer URLs", Explains.SYMPTOMS, shown_by(peer_urls.renamed), RootCause.RENAMED),
     EtcdEntry("never formed", Explains.OUTAGE, etcd.never_formed, ClusterCause.NEVER_FORMED, NEVER_FORMED),
+    EtcdEntry("former peer URLs", Explains.SYMPTOMS, shown_by(peer_urls.renamed), RootCause.RENAMED),
     EtcdEntry("wrong password", Explains.SYMPTOMS, shown_by(wrong_password), RootCause.WRONG_PASSWORD,
               beside_unknown=True),
     EtcdEntry("probe during an alarm", Explains.SYMPTOMS, etcd.probe_during_alarm, RootCause.PROBE_DURING_ALARM),
@@ -475,7 +475,7 @@ TABLE: list[EtcdEntry | Entry] = [
           "exits before etcd starts: its start script has deleted its data, and has failed to restore a snapshot"),
     Entry("script that needs a quorum", PodStage.EXITED | PodStage.SILENT, process.script_needs_quorum,
           Cause.CONFIGURATION, "is stuck in its start script, which needs a quorum before it starts etcd",
-          "let the start script of container {container} start etcd even if the cluster does not answer",
+          "let the start script of container {container} start etcd on existing data, even without a quorum",
           change=changes.rollback_of_start, marks=Mark.MAY_EDIT),
     Symptom("exit of one script", PodStage.EXITED, process.script_of_one_member, Cause.UNKNOWN_ERROR,
             "exits before etcd starts", conclusion=ONLY_HERE),

@@ -91,10 +91,11 @@ def remedy_to_scale_back(observed: Observation) -> tuple[str, Remedy]:
     return f"{evidence} {', '.join(claims.values())}", remedy
 
 
-def remedy_to_scale(namespace: str, stateful_set: str, size: int) -> Remedy:
-    """Return the command that undoes a scale-down."""
+def remedy_to_scale(namespace: str, stateful_set: str, size: int, *, is_back: bool = True) -> Remedy:
+    """Return the command that adds replicas; with `is_back`, that undoes a scale-down."""
     scale = kubectl(namespace, "scale", "statefulset", stateful_set, f"--replicas={size}")
-    return Remedy.of("scale the StatefulSet back, which restarts no pod", scale)
+    action = "back, which restarts no pod" if is_back else f"to {size} replicas"
+    return Remedy.of(f"scale the StatefulSet {action}", scale)
 
 
 def names_without_replica(observed: Observation) -> list[str]:

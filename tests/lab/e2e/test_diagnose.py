@@ -116,7 +116,7 @@ async def test_it_only_reads_from_health_to_a_lost_quorum(tmp_path):
 
 @pytest.mark.tier("all")
 @pytest.mark.needs("kubectl")
-@carries_out("diagnosis.next_action.advise")
+@carries_out("diagnosis.advice.combined.advise")
 async def test_the_next_command_replaces_the_member(tmp_path):
     async with product_in_lab(LabOptions(kubernetes="simulated"), tmp_path) as product:
         kubeconfig = product.lab.kubeconfig

@@ -65,7 +65,7 @@ async def test_the_command_of_a_refused_plan_recovers_and_a_second_run_names_the
         assert "yes" in (await product.etcdctl("kube-etcd-0", "get", "before")).stdout
 
 
-@carries_out("recovery.other_runs.refuse_running_replacement", "diagnosis.next_action.advise")
+@carries_out("recovery.other_runs.refuse_running_replacement", "diagnosis.advice.combined.advise")
 async def test_with_a_quorum_the_printed_commands_finish_the_replacement(tmp_path):
     """The advice changes when the janitor has recorded that the run is interrupted."""
     async with lab(tmp_path, REPLACE_ETCD_JANITOR_INTERVAL_SECONDS="0") as product:

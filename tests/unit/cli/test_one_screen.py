@@ -269,7 +269,7 @@ def test_danger_of_a_new_rollout_is_one_line_of_the_plan_and_no_warning(strategy
     checks = PlannedInPlace().check_managers(Manifest(stateful_set, "etcd"))
     output = shown(print_plan, PLAN.model_copy(update={"checks": checks}))
     assert [line for line in output if "upgrade" in line or line.startswith("warn")] == lines * [
-        "will  not block rollouts: an upgrade, restart or sync of kube-etcd now can cost the quorum"
+        "will  not block rollouts, so do not upgrade, restart or sync kube-etcd now"
     ]
 
 

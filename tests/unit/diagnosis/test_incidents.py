@@ -13,7 +13,7 @@ from replace_etcd.diagnosis.causes import table
 from replace_etcd.diagnosis.causes.etcd_entry import EtcdEntry
 from replace_etcd.diagnosis.evidence.case import LOOPING_RESTARTS, NOT_STARTED
 from replace_etcd.diagnosis.next_action import assess
-from replace_etcd.models.etcd_diagnosis import ClusterCause, Cure
+from replace_etcd.models.etcd_diagnosis import Cure
 from replace_etcd.observation.value import Logs
 from tests.support.remedies.form import faults_of
 from tests.unit.diagnosis import recording
@@ -51,7 +51,7 @@ VERBS = (
         "start",
         "stop",
     ),
-    *("suspend", "take", "uncordon", "use", "wait", "correct", "fix", "move"),
+    *("suspend", "take", "uncordon", "use", "wait", "correct", "fix", "move", "rename"),
 )
 
 
@@ -172,7 +172,6 @@ def test_member_gets_no_other_cause_without_the_entry_of_its_own(name, monkeypat
 
 @each_incident
 def test_etcd_gets_no_other_cause_without_the_entry_of_its_own(name, monkeypatch):
-    """That a cluster has never formed may be true as well, and is the result of its cause."""
     observed, entries = recording.load(name)[0], table.TABLE
     true = assess(observed)
     for entry in (each for each in entries if isinstance(each, EtcdEntry) and each.kind):
@@ -181,7 +180,7 @@ def test_etcd_gets_no_other_cause_without_the_entry_of_its_own(name, monkeypatch
             other = assess(observed)
             assert (
                 other.root_cause in (true.root_cause, None),
-                other.cluster_cause in (true.cluster_cause, None, ClusterCause.NEVER_FORMED),
+                other.cluster_cause in (true.cluster_cause, None),
             ) == (
                 True,
                 True,

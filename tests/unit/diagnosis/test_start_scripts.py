@@ -97,8 +97,8 @@ def test_no_recovery_is_offered_if_no_member_gets_past_the_script(logs):
     ("script", "is_named"),
     [
         ("etcdctl member update", True),
-        ("etcdctl member add || etcdctl member update", True),
-        ("etcdctl member add", False),
+        ("etcdctl member add || etcdctl member update", False),
+        ("/start.sh", False),
     ],
 )
 def test_script_that_needs_the_quorum_is_named_unless_it_may_lack_data(script, is_named):
@@ -106,6 +106,11 @@ def test_script_that_needs_the_quorum_is_named_unless_it_may_lack_data(script, i
     diagnosis = assess(with_scripts("", log, log, script=script))
     assert ("needs a quorum" in diagnosis.summary) is is_named
     assert ("recover" not in str(diagnosis.next.remedy)) is is_named
+
+
+def test_timeout_that_a_script_has_passed_over_is_not_called_a_wait_for_the_quorum():
+    log = "Error: context deadline exceeded\nthe moon is full\n"
+    assert "needs a quorum" not in assess(with_scripts("", log, log, script="etcdctl member update")).summary
 
 
 @pytest.mark.parametrize("pod", [EXITED, *(ex.pod(ex.running(age), restarts=0) for age in (5, 90))])

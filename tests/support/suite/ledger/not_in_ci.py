@@ -36,7 +36,7 @@ BY_HAND = {
     "diagnosis.repair.defragmentation.remedy_for_danger",
     "diagnosis.repair.expiry.remedy_to_renew",
     "diagnosis.repair.membership.remedy_to_be_reachable",
-    "diagnosis.next_action.advise",
+    "diagnosis.advice.combined.advise",
     "diagnosis.advice.outside_template.uncordon",
     "diagnosis.advice.combined.remedy_to_stop_rollouts",
     "diagnosis.advice.combined.remedy_to_change",
