@@ -1,7 +1,7 @@
 """`/v1/drills`: start, list and show drills. A repeated request does no harm, so a start has no idempotency key."""
 
 from datetime import UTC, datetime
-from typing import Annotated
+from typing import Annotated, Any
 
 import structlog
 from fastapi import APIRouter, Body, Path, Query, Request, Response
@@ -94,7 +94,7 @@ async def start_drill(
         run = await drills.start(services.client, request, services.task_queue, services.admin_cluster)
     run_id = run.first_execution_run_id or ""
     ids = {"workflow_id": run.id, "run_id": run_id}
-    names = {"by": caller.name, STATED_NAME: caller.stated(body.requested_by)}
+    names: dict[str, Any] = {"by": caller.name, STATED_NAME: caller.stated(body.requested_by)}
     subject = {"user_cluster": request.user_cluster, "incident": request.incident}
     structlog.get_logger().info("start accepted", purpose="drill", **subject, **names, **ids)
     event = event_of(request, EventKind.REQUESTED, datetime.now(UTC), **ids, **names)

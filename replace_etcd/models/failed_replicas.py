@@ -16,7 +16,7 @@ from replace_etcd.models.failure import Failure, as_line
 from replace_etcd.models.free_volumes import VolumeDemand
 from replace_etcd.models.in_words import counted
 from replace_etcd.models.internal import Internal
-from replace_etcd.models.notice import WaitReason
+from replace_etcd.models.notice import NoticeEvent
 from replace_etcd.models.reason import WithReasons, Worded, introduced_by, truncated, wording_of
 from replace_etcd.models.request import (
     Approval,
@@ -260,7 +260,7 @@ class ReplicaEvent(WithReasons):
     """An event that a replacement reports to `ReplaceFailedReplicas`, which sends one notification for all replicas."""
 
     run_id: str
-    event: WaitReason | Outcome
+    event: NoticeEvent
     reason: Worded = ""
 
 

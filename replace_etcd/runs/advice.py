@@ -7,7 +7,7 @@ next action first, and not the remedy of every check that has refused the replac
 from replace_etcd.models.commands import NAMESPACE, OurCommand
 from replace_etcd.models.etcd_diagnosis import ActionKind, Cure, NextAction
 from replace_etcd.models.kinds import RECOVERY, of_action
-from replace_etcd.models.notice import Notice, WaitReason
+from replace_etcd.models.notice import Notice, NoticeEvent
 from replace_etcd.models.plan import Plan
 from replace_etcd.models.result import Outcome
 
@@ -21,7 +21,7 @@ NEEDS = {
 }
 
 
-def instead_of_replacement(outcome: Outcome | WaitReason | None, plan: Plan | None) -> NextAction | None:
+def instead_of_replacement(outcome: NoticeEvent | None, plan: Plan | None) -> NextAction | None:
     """Return the next action after a refused replacement; None if only the refusals say what to do."""
     if outcome is not Outcome.REFUSED or plan is None or plan.diagnosis is None or not plan.refusals:
         return None

@@ -24,7 +24,7 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.channel import AS_SIGNAL
     from replace_etcd.models.etcd_diagnosis import EtcdDiagnosis
     from replace_etcd.models.janitor import Restored
-    from replace_etcd.models.notice import Notice, WaitReason
+    from replace_etcd.models.notice import Notice, NoticeEvent, WaitReason
     from replace_etcd.models.phase import Phase
     from replace_etcd.models.plan import Plan
     from replace_etcd.models.recovery_names import procedure_in
@@ -53,7 +53,7 @@ def current_update_id() -> str:
 class Parent(Protocol):
     """The workflow that has started this run."""
 
-    async def notify(self, event: WaitReason | Outcome, reason: str) -> bool:
+    async def notify(self, event: NoticeEvent, reason: str) -> bool:
         """Report an event; False if the parent has ended."""
 
 

@@ -15,10 +15,9 @@ from workflows.engine.audit import AuditTrail
 with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.audit import EventKind
     from replace_etcd.models.failed_replicas import ApprovedPlan, ReplicaEvent, digest
-    from replace_etcd.models.notice import WaitReason
+    from replace_etcd.models.notice import NoticeEvent
     from replace_etcd.models.reason import truncated
     from replace_etcd.models.request import NodeDown
-    from replace_etcd.models.result import Outcome
     from replace_etcd.models.target import ReplacementTarget
     from replace_etcd.runs.replacement_effects import digest_of_effects
 
@@ -64,7 +63,7 @@ class Parent:
         still_off = target.node_lease == self._approved.lost_lease or self._node_was_deleted(target)
         return confirmation if still_off else None
 
-    async def notify(self, event: WaitReason | Outcome, reason: str) -> bool:
+    async def notify(self, event: NoticeEvent, reason: str) -> bool:
         """Report an event to the parent. Returns False if the parent has ended, so that this run must notify people."""
         info = workflow.info()
         if info.parent is None:
