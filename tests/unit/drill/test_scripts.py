@@ -1,4 +1,4 @@
-"""Beside a healthy member, a script is rehearsed only if the wrapper sees each change of the members in its text."""
+"""Beside a healthy member, a script is rehearsed only if each of its commands is known to change no member."""
 
 import pytest
 
@@ -7,58 +7,74 @@ from replace_etcd.kubernetes.objects import Container
 from replace_etcd.kubernetes.pods import wrapper
 
 FILES = {
-    "/start.sh": "exec etcd",
-    "/start": "#!/bin/sh\n. /lib/join\nexec etcd",
-    "/lib/join": "# see /start.sh\n/opt/etcdctl member remove $id",
+    "/start.sh": "#!/bin/sh\nexec etcd",
+    "/start": "#!/usr/bin/env bash\n. /lib/join\nexec etcd",
+    "/lib/join": "# see /start.sh\netcdctl member remove $id",
     "/loop.sh": "sh /loop.sh",
+    "/join.py": "#!/usr/bin/python3\nexit",
     "/usr/bin/tini": "\x7fELF\0",
 }
 
 
-async def why(*command, mount=wrapper.NAME):
-    async def read(path):
-        return FILES.get(path)
+async def why(*command, mount=wrapper.NAME, path=f"{wrapper.DIRECTORY}/bin"):
+    async def read(file):
+        return FILES.get(file)
 
-    mounts = [{"name": mount, "mountPath": "/a"}]
-    return await why_unguarded(Container({"name": "a", "command": [*command], "volumeMounts": mounts}), read)
-
-
-@pytest.mark.parametrize(
-    "command",
-    [
-        ("sh", "/start.sh"),
-        ("/loop.sh",),
-        ("bash", "-ec", "# curl member/remove\nexec etcd"),
-        ("bash", "-ec", 'if etcdctl $others \\\n member remove "$(etcdctl member list)"; then etcd; fi'),
-        ("sh", "-c", "out=$(ETCDCTL_API=3 etcdctl member add a); echo member added; /start.sh"),
-    ],
-)
-async def test_a_script_is_rehearsed(command):
-    assert await why(*command) == ""
+    fields = {"volumeMounts": [{"name": mount, "mountPath": "/a"}], "env": [{"name": "PATH", "value": path}]}
+    return await why_unguarded(Container({"name": "a", "command": [*command], **fields}), read)
 
 
 @pytest.mark.parametrize(
-    ("command", "said"),
+    "script",
     [
-        ((), "entrypoint"),
-        (("/start",), "`member remove`"),
-        (("sh", "-e", "/start"), "`member remove`"),
-        (("/usr/bin/tini", "--", "/start.sh"), "/usr/bin/tini, which was not read"),
-        (("sh", "-c", 'source "$HOME/lib"; etcd'), "not read"),
-        (("sh", "-c", "python3 join.py; etcd"), "join.py, which was not read"),
-        (
-            ("sh", "-c", "etcdctl member list && /usr/bin/curl $url/v3/cluster/member/remove"),
-            "`member/remove`",
-        ),
-        (("sh", "-c", "wget --method DELETE $url/v2/members/$id"), "`v2/members`"),
-        (("sh", "-c", "kubectl exec etcd-0 -- etcdctl member remove $id"), "`member remove`"),
-        (("sh", "-c", "grpcurl $url etcdserverpb.Cluster/MemberRemove"), "`MemberRemove`"),
-        (("sh", "-c", "python3 -c 'client.remove_member(id)'"), "`remove_member`"),
+        "/start.sh",
+        "sh /loop.sh",
+        "# curl member remove\nexec etcd \\\n  --name=${POD_NAME} --data-dir=/$(POD_NAME)",
+        'flags=(--log-level=info)\nflags+=(--name "a b")\nexec /usr/local/bin/etcd "${flags[@]}"',
+        'if [ "${TLS:-no}" = yes ]; then exec etcd --a; fi\nme=$(hostname) n=$((1 + 2)); exec etcd',
+        "(until etcdctl member list >/dev/null 2>&1; do sleep 1; done) & exec etcd",
+        'sed "s/MEMBER/$POD_NAME/g" /template >/etcd.yaml; exec etcd --config-file /etcd.yaml',
     ],
 )
-async def test_a_script_is_left_out(command, said):
-    assert said in await why(*command)
+async def test_a_script_is_rehearsed(script):
+    assert await why("bash", "-ec", script) == ""
+
+
+@pytest.mark.parametrize(
+    ("script", "said"),
+    [
+        ("etcdctl $others \\\n member remove $id; etcd", "`member remove`"),
+        ("/start", "`member remove`"),
+        ("export PATH=/opt/tools:$PATH; etcdctl $verb; etcd", "`PATH=`"),
+        ("/opt/tools/etcdctl $verb; etcd", "`/opt/tools/etcdctl`"),
+        ("etcdctl() { rejoin; }; etcd", "`etcdctl()`"),
+        ("alias etcdctl=other; etcd", "`alias`"),
+        ("rejoin; etcd", "`rejoin`"),
+        ("me=$(hostname) rejoin; etcd", "`rejoin`"),
+        ('echo "$(echo `rejoin`)"; etcd', "`rejoin`"),
+        ("echo $( (rejoin) ); etcd", "`rejoin`"),
+        ("$ETCDCTL $verb; etcd", "`$ETCDCTL`"),
+        ('eval "$JOIN"; etcd', "`eval`"),
+        ("sh -c 'echo; rejoin'", "may change"),
+        ("$(SCRIPT)", "may change"),
+        ('source "$HOME/lib"; etcd', "$HOME/lib"),
+        ("/join.py; etcd", "`/join.py`"),
+        ("true && curl $url; etcd", "`curl`"),
+        ("echo $request >/dev/tcp/etcd-0/2379", "/dev/tcp"),
+    ],
+)
+async def test_a_script_is_left_out(script, said):
+    assert said in await why("sh", "-c", script)
+
+
+async def test_a_command_is_read_like_a_script():
+    assert await why("sh", "/start.sh") == ""
+    assert "`member remove`" in await why("sh", "-e", "/start")
+    assert "`member add`" in await why("etcdctl", "member", "add")
+    assert "/usr/bin/tini" in await why("/usr/bin/tini", "--", "/start.sh")
+    assert "entrypoint" in await why()
 
 
 async def test_a_container_without_the_wrapper_is_left_out():
-    assert "another image" in await why("sh", "/start.sh", mount="data")
+    assert "another image or PATH" in await why("sh", "/start.sh", mount="data")
+    assert "another image or PATH" in await why("sh", "/start.sh", path="/opt/tools")
