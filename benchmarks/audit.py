@@ -129,7 +129,11 @@ async def usage_of_pages(url: str) -> dict[str, Usage]:
     used = {}
     async with AsyncExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
-        browser = (await signed_in(Apis(cast("Client", None), folder, "", stack).one(audit=url), "ann")).http
+        browser = (
+            await signed_in(
+                Apis(cast("Client", None), folder, "", stack).one(audit=url, request_seconds=600), "ann"
+            )
+        ).http
         for path in (PAGES[0], PAGES[-2], *PAGES):  # the first requests compile the templates
             began, before = time.monotonic(), time.process_time()
             (await browser.get(path)).raise_for_status()
