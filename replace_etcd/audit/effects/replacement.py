@@ -113,7 +113,7 @@ def _on_pod(step: StepView, target: ReplacementTarget) -> Effects:
                 yield RestoringStep(f"pod {each}", "created again")
         case "uncordon_node" if target.procedure.cordons_node:
             yield RestoringStep(pod, "created again")
-        case "wait_for_voter":
+        case "hand_over_member" | "wait_for_voter":
             yield RestoringStep(pod, "created again")
         case "restart_replaced_pod" if target.flag.original != target.flag.existing:
             yield RestoringStep(pod, "restarted with the former flags")

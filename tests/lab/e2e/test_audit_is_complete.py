@@ -167,7 +167,6 @@ async def test_history_that_ends_after_each_step(tmp_path, monkeypatch, procedur
         run = await auditor.product.start(procedure=procedure)
         await auditor.judge(run, "replaced")
         (history,) = await (await auditor.product.toolbox()).runs.histories_of(run.id, [run.result_run_id])
-        (tmp_path / "history.json").write_text(history.to_json())
     wrong = judge.after_each_step(history, judge.writes_in(tmp_path / "api-server.log"))
     assert {"preflight", "remove_member", "wait_for_voter"} <= {*wrong}
     assert {step: found for step, found in wrong.items() if found} == {}
