@@ -11,7 +11,8 @@ from replace_etcd.models.step_words import STEP_WORDS
 
 Abridgement = Callable[[str, dict[str, Any]], dict[str, Any]]
 """Takes the kind of an event and its data."""
-OF_A_STEP = ("name", "started_at", "finished_at", "attempts", "acted_as")
+OF_A_STEP = ("name", "started_at", "finished_at", "attempts", "acted_as", "is_idle")
+"""The ends of the names, because an internal field has a prefix."""
 LISTS = ("checks", "members")
 
 
@@ -25,7 +26,7 @@ def for_summary(kind: str, data: dict[str, Any]) -> dict[str, Any]:
     match kind, data:
         case EventKind.STEP, {"name": name} if name in STEP_WORDS and not (data.get("error") or "by" in data):
             evidence = {key: value for key, value in data.get("evidence", {}).items() if key not in LISTS}
-            return {key: data[key] for key in OF_A_STEP if key in data} | {"evidence": evidence}
+            return {key: data[key] for key in data if key.endswith(OF_A_STEP)} | {"evidence": evidence}
         case EventKind.PLANNED, {"plan": {"pins": dict(), "diagnosis": {"failed": [_, *_]}} as plan}:
             # The checks are the evidence only if the diagnosis has none.
             return data | {"plan": plan | {"checks": [], "actions": [], "members": []}}

@@ -208,7 +208,7 @@ class _HistoryReader:
             error=error,
             phase=phase,
             is_rollback=phase == Phase.ROLLING_BACK,
-            **{name: result[name] for name in (REASONS, "acted_as") if name in result},
+            **{name: result[name] for name in (REASONS, "acted_as", "internal:is_idle") if name in result},
             evidence={key: value for key, value in result.items() if key not in NO_EVIDENCE},
         )
 

@@ -27,7 +27,7 @@ def effects_of(step: StepView, plan: Plan, earlier: Sequence[StepView]) -> Effec
         yield from _on_budget(step, target, earlier)
         yield from _on_stateful_set(step, target)
         yield from _on_node(step, target, plan)
-        yield from _on_pod(step, target)
+        yield from _on_pod(step, target, earlier)
         yield from _on_members(step, target, earlier)
         yield from _on_volume(step, target, earlier)
 
@@ -86,7 +86,10 @@ def _on_node(step: StepView, target: ReplacementTarget, plan: Plan) -> Effects:
             yield Effect(node, original, "cordoned")
         case "taint_dead_node":
             yield Effect(node, "not Ready", "tainted as out of service")
-        case "uncordon_node":
+        # The janitor runs this step after every procedure.
+        case "uncordon_node" if (
+            target.procedure.cordons_node or target.cordon_is_ours or not target.node_ready
+        ):
             yield RestoringStep(node, "schedulable" if target.node_ready else "without our cordon and taint")
         case "release_volume_claim" if target.procedure.cordons_node and not target.node_ready:
             # This step's leftover is the old volume, not the node.
@@ -96,7 +99,7 @@ def _on_node(step: StepView, target: ReplacementTarget, plan: Plan) -> Effects:
                 yield Effect(f"pod {pod.namespace}/{pod.name}", f"on {target.node}", "evicted")
 
 
-def _on_pod(step: StepView, target: ReplacementTarget) -> Effects:
+def _on_pod(step: StepView, target: ReplacementTarget, earlier: Sequence[StepView]) -> Effects:
     pod, original = f"pod {target.replica}", f"on {target.node}"
     match step.name:
         case "hold_failed_pod":
@@ -113,7 +116,9 @@ def _on_pod(step: StepView, target: ReplacementTarget) -> Effects:
                 yield RestoringStep(f"pod {each}", "created again")
         case "uncordon_node" if target.procedure.cordons_node:
             yield RestoringStep(pod, "created again")
-        case "hand_over_member" | "wait_for_voter":
+        case "hand_over_member" if _has_run(earlier, "run_learner") and not step.is_idle:
+            yield RestoringStep(pod, "created again")
+        case "wait_for_voter":
             yield RestoringStep(pod, "created again")
         case "restart_replaced_pod" if target.flag.original != target.flag.existing:
             yield RestoringStep(pod, "restarted with the former flags")

@@ -13,6 +13,7 @@ from typer.testing import CliRunner
 
 from activities.audit_log import AuditActivities
 from replace_etcd.audit.completion import complete_audit
+from replace_etcd.audit.effects.changes import changes_in
 from replace_etcd.audit.history_import import events_of
 from replace_etcd.audit.keeper import AuditKeeper
 from replace_etcd.audit.page import replacement_page
@@ -21,7 +22,10 @@ from replace_etcd.audit.summary import summary_of
 from replace_etcd.audit.views import details_of
 from replace_etcd.cli import app
 from replace_etcd.cli.render.audit import print_details
+from replace_etcd.models import changed
 from replace_etcd.models.audit import AuditEvent, EventKind
+from replace_etcd.models.phase import Phase
+from replace_etcd.models.plan import Resume
 from replace_etcd.models.result import Outcome
 from replace_etcd.models.steps import AuditInput
 from replace_etcd.steps.toolbox import Toolbox
@@ -31,6 +35,7 @@ from tests.support.activity_harness import IDENTITY, SETTINGS, ScriptedRuns
 from tests.support.audit.audit_histories import exported_histories
 from tests.support.audit.audit_store import Run
 from tests.support.releases.kept import histories_of, result_of
+from tests.support.scripted.script import PLAN
 
 REASON = "terminated in Temporal: by mistake"
 
@@ -154,3 +159,18 @@ def test_abort_is_the_only_stop(capsys):
         assert "a cancel of the workflow" not in shown
     cancelled = details_of(events_of(exported_histories()["cancelled"]))
     assert "a cancel of the workflow" in replacement_page(cancelled)
+
+
+@pytest.mark.parametrize(("is_idle", "end"), [(False, "created again"), (True, "kept stopped")])
+def test_resumed_run_in_place_changes_no_node(is_idle, end):
+    run, target = Run(), changed(PLAN.target, in_place=True)
+    plan = changed(PLAN, target=target, resume=Resume(step=Phase.ADDING, why=""))
+    events = [
+        run.event(EventKind.PLANNED, plan=plan.model_dump(mode="json")),
+        run.step("hold_failed_pod"),
+        run.step("run_learner"),
+        run.step("hand_over_member", is_idle=is_idle),
+        run.step("uncordon_node", by="the janitor"),
+    ]
+    pod, member = changes_in(details_of(events)).lines
+    assert (pod.endswith(end), member.startswith("member")) == (True, True)

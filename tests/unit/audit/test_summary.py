@@ -125,7 +125,6 @@ def test_every_step_that_changes_an_object_of_the_user_has_an_effect():
     parts_of_another_step = {
         *("restore_beside_old_data", "discard_restored_data", "block_etcd", "unblock_etcd", "start_learner"),
         *(
-            "hand_over_member",
             "hand_over_added_member",
             "replace_pod_with_wrong_flag",
             "delete_removal_markers",
