@@ -72,6 +72,8 @@ BACK_OFF, DEFRAGMENTATION = timedelta(minutes=6), timedelta(minutes=15)
 UNKNOWN_SIZE_SECONDS = 600.0
 """For the opening of a database whose size no member reports."""
 KILLS = 5
+COMMAND_NOT_RUN = (126, 127)
+"""A shell's exit codes for a command that it cannot run or find. The image lacks that command on every volume."""
 ON_THE_SERVER = "if there is no such process, release the lock on the file server"
 _DENIED_PATH = re.compile(r"(/\S+): (?:permission denied|operation not permitted)")
 _WITHOUT_FS_GROUP = ("hostPath", "nfs", "cephfs", "glusterfs", "azureFile")
@@ -398,9 +400,11 @@ def last_line(case: Case) -> Evidence:
         return Evidence(facts=[ended], log=lines)
     if error := error_of_script(case.log):
         hidden = [f"{HIDDEN} may be a secret; the pod's log has the whole line"] if HIDDEN in error else []
-        return Evidence(
-            error, [ended, *hidden], log=lines if error in lines else [error], marks=Mark.QUOTES_ERROR
-        )
+        # A script may pass over an error, and then end for another reason.
+        remark = last_remark(lines)
+        later = [f"a later line is {quoted(remark)}"] if error in lines and remark != error else []
+        facts = [*later, ended, *hidden]
+        return Evidence(error, facts, log=lines if error in lines else [error], marks=Mark.QUOTES_ERROR)
     return Evidence(facts=[f"the end of its log has {quoted(last_remark(lines))}", ended], log=lines)
 
 
@@ -457,7 +461,9 @@ def script_of_one_member(case: Case) -> Evidence | None:
     is_rehearsed = has_same_template and accepts_learners(stateful_set, etcd.container)
     if not is_rehearsed or not is_replaced_in_place(etcd) or stopped_sidecars(case.member, case.now):
         return None
-    return last_line(case) if case.stage is PodStage.EXITED else script(case)
+    if case.stage is not PodStage.EXITED:
+        return script(case)
+    return None if case.ended.exit_code in COMMAND_NOT_RUN else last_line(case)
 
 
 def script_error(words: str) -> Sign:

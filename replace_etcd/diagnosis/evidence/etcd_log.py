@@ -40,6 +40,7 @@ _PACKAGES = re.compile(
     r"|netutil|v3rpc|txn|apply|osutil|auth|api)\b|/(?:raft|log|node)\.go"
 )
 _USAGE_OR_FRAME = re.compile(r"^(?:  etcd \[flags\]|go\.etcd\.io/)", re.MULTILINE)
+_FRAME_OF_CLIENT = re.compile(r"go\.etcd\.io/etcd/etcd[cu]tl/")
 _CRASH = re.compile(
     r"(?:panic|fatal error|runtime(?:/cgo)?|flag provided but not defined|flag needs an argument|bad flag syntax): "
     rf'|invalid (?:boolean )?value (?:"|{re.escape(HIDDEN)})'
@@ -115,6 +116,10 @@ class _Entry:
     @property
     def text(self) -> str:
         return f"{self.message}: {self.error}" if self.error else self.message
+
+    @property
+    def line(self) -> str:
+        return f"{self.level}: {self.text}" if self.level else self.text
 
     @property
     def ends_process(self) -> bool:
@@ -277,7 +282,7 @@ def last_lines(text: str, count: int = 5) -> list[str]:
     for entry in reversed([*before, *ending[:1]]):
         if len(lines) >= count:
             break
-        line = _shorten(f"{entry.level}: {entry.text}" if entry.level else entry.text)
+        line = _shorten(entry.line)
         if line and line not in lines:
             lines.append(line)
     return lines[::-1]
@@ -288,7 +293,7 @@ def error_of_script(text: str) -> str:
     """Return the last line of a script's whole log that has the words of an error; empty if no line has them."""
     for raw in reversed(text.split("\n")):
         entry = _parse_logger_line(raw)
-        line = _shorten(f"{entry.level}: {entry.text}" if entry else raw)
+        line = _shorten(entry.line if entry else raw)
         is_progress = entry.level in ("info", "debug") if entry else _PROGRESS.search(line)
         if _FAILURE.search(line) and not (is_progress or _OF_HELP.match(raw)):
             return line
@@ -462,6 +467,10 @@ def _parse_logger_line(line: str) -> _Entry | None:
 
 
 def _zap_entry(fields: dict[str, str]) -> _Entry:
+    if fields["level"] in _FATAL_LEVELS and _FRAME_OF_CLIENT.search(fields.get("stacktrace", "")):
+        # A script has run etcdctl or etcdutl. They share packages with etcd, but the line is the script's.
+        words = (fields.get(name) for name in ("level", "msg", "error", "environment-variable"))
+        return _Entry(": ".join(filter(None, words)))
     error, source, member_id = (fields.get(name, "") for name in ("error", "caller", "local-member-id"))
     # The fields about an updated or removed peer have the message's first word as their prefix.
     change = fields["msg"].partition(" ")[0]

@@ -1,5 +1,6 @@
 """What `diagnose` quotes of a start script, and what it advises if the script does not start etcd."""
 
+import json
 from dataclasses import replace
 
 import pytest
@@ -79,6 +80,29 @@ def test_script_that_fails_on_one_member_gets_a_replacement(pod):
     diagnosis = assess(with_scripts("", NO_FILE, "", pod=pod))
     assert (diagnosis.next.kind, diagnosis.next.remedy.action) == (ActionKind.REPLACE, "replace etcd-1")
     assert NO_FILE in diagnosis.summary
+
+
+def test_script_whose_command_is_missing_gets_no_replacement():
+    pod = ex.pod(ex.BACK_OFF, {"exitCode": 127}, restarts=3)
+    diagnosis = assess(with_scripts("", "sh: 6: source: not found", "", pod=pod))
+    assert (diagnosis.next.kind, "source: not found" in diagnosis.summary) == (ActionKind.REPAIR, True)
+
+
+def test_last_line_is_quoted_beside_an_error_that_the_script_has_passed_over():
+    summary = assess(with_scripts("Error: context deadline exceeded\nthe restore lock is there\n")).summary
+    assert "a later line is `the restore lock is there`" in summary
+
+
+def test_fatal_line_of_etcdctl_is_the_error_of_the_script():
+    fields = {
+        "level": "fatal",
+        "caller": "flags/flag.go:85",
+        "msg": "conflicting environment variable is shadowed by corresponding command-line flag",
+        "environment-variable": "ETCDCTL_ENDPOINTS",
+        "stacktrace": "go.etcd.io/etcd/pkg/v3/flags.verifyEnv\ngo.etcd.io/etcd/etcdctl/v3/ctlv3.Start",
+    }
+    summary = assess(with_scripts(f"{json.dumps(fields)}\n")).summary
+    assert ("exits before etcd starts" in summary, "flag: ETCDCTL_ENDPOINTS`" in summary) == (True, True)
 
 
 @pytest.mark.parametrize("revisions", ["bab", "bbb"])
