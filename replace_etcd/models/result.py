@@ -63,7 +63,7 @@ class Step(WithReasons):
     attempts: int
     note: Worded = ""
     undoes: IfSet[list[str]] = []
-    """For a compensation, the names of the steps that it undoes."""
+    """For a compensation, the step that it undoes; each possible step, if another run has made the change."""
     failure: Annotated[FailureBehindText, behind("failure", "error")] = None
     replica_error: Internal[Wording | None] = Field(default=None, alias="internal:replica_error")
     """If this step stands for a fleet's replica: its error, of which the fleet has only the shortened text."""

@@ -8,7 +8,7 @@ A compensation is a function with its own condition and input. Its declaration n
 
 A step that has failed may have acted all the same, and another run may have made the change. So the activity of a
 compensation reads the current state first, and reverts only a change that it finds. Its summary in Temporal's history
-and in the audit names the latest step that has made it due, or all its steps if this run has scheduled none of them.
+and in the audit names the latest step that has made it due. For the change of another run, it names each possible step.
 
 Each procedure lists its compensations in a safe order, which is not the order of the steps in reverse. Replacements,
 recoveries and the janitor all roll back through `roll_back`.

@@ -315,7 +315,7 @@ class StepRunner:
         options = options_of(activity)
         summary = summary or options.summary_of(input)
         if undoes is not None:
-            summary = f"compensation{' of ' if undoes else ''}{', '.join(undoes)}: {summary}"
+            summary = f"compensation{' of ' if undoes else ''}{' or '.join(undoes)}: {summary}"
         listed = partial(
             Step, name=name, summary=summary, undoes=[*(undoes or ())], is_rollback=self._reverts_changes
         )
