@@ -7,6 +7,7 @@ from replace_etcd.diagnosis import released_rollout
 from replace_etcd.drill.cluster import DrillCluster, Interrupted
 from replace_etcd.drill.edits import try_edits
 from replace_etcd.drill.pods import PodTrials
+from replace_etcd.etcd.survivors import Survivors
 from replace_etcd.kubernetes.cluster import SERVICE
 from replace_etcd.kubernetes.objects import StatefulSet
 from replace_etcd.kubernetes.plan_maker import as_made_by
@@ -14,7 +15,7 @@ from replace_etcd.models import changed
 from replace_etcd.models.commands import Command, EtcdctlInPod, ShellLine, ours
 from replace_etcd.models.drill import NOT_TRIED, Drilled, DrilledMember, DrillRequest
 from replace_etcd.models.errors import Forbidden
-from replace_etcd.models.plan import DRAIN, Check, Plan, Verdict, any_refusal
+from replace_etcd.models.plan import DRAIN, Check, Member, Plan, Verdict, any_refusal
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.steps import Fence, StepInput
 from replace_etcd.observation.lookup import find_requested
@@ -118,8 +119,25 @@ class Drill:
         checks = await try_edits(attempt, input)
         if not any_refusal(checks):  # a policy that forbids a deletion would also keep our Pods
             checks += await pods.run(attempt, input, plan.members)
+            if not plan.target.client_secret:  # otherwise only the preflight's client Pod could ask
+                now = await Survivors(tools).members_by_any(input.target)
+                checks.append(_check_same_members(plan.members, now, self._request))
         untried = [check for check in plan.checks if check.name == NOT_TRIED]
         return plan.with_checks([*untried, *checks])
+
+
+def _check_same_members(before: list[Member], now: list[Member], request: DrillRequest) -> Check:
+    """Refuse if the members have changed, whoever has changed them."""
+    name = "same members"
+    if {(each.id, *each.peer_urls) for each in before} == {(each.id, *each.peer_urls) for each in now}:
+        return Check.ok(name, "the member list is as it was before the drill")
+    return Check.refuse(name, "the member list has changed during the drill", remedy_to_diagnose(request))
+
+
+def remedy_to_diagnose(request: DrillRequest) -> Remedy:
+    """Return the remedy that leaves a change of the members to the diagnosis."""
+    diagnose = ours("diagnose", user_cluster=request.user_cluster)
+    return Remedy.of("delete no pod, and follow the advice of the diagnosis", diagnose)
 
 
 def _for_healthy_etcd(check: Check, request: DrillRequest) -> Check:
@@ -132,9 +150,7 @@ def _for_healthy_etcd(check: Check, request: DrillRequest) -> Check:
         )
         return Check.refuse(DRAIN, check.statements, remedy)
     if check.detailed_remedy and any(map(_removes_member, check.detailed_remedy.command_values)):
-        diagnose = ours("diagnose", user_cluster=request.user_cluster)
-        remedy = Remedy.of("delete no pod, and follow the advice of the diagnosis", diagnose)
-        return Check.of(check.name, check.verdict, check.statements, remedy)
+        return Check.of(check.name, check.verdict, check.statements, remedy_to_diagnose(request))
     if check.detailed_remedy:
         return Check.of(check.name, check.verdict, check.statements, check.detailed_remedy.in_drill())
     return check

@@ -34,7 +34,8 @@ _PREFIX = re.compile(
 async def why_unguarded(container: Container, read: Callable[[str], Awaitable[str | None]]) -> str:
     """Return why the container could change the members; empty if it cannot. `read` returns a file's text, or None."""
     name = f"container {container.name}"
-    if not (wrapper.guards(container) and container.env_values.get("PATH", "").startswith(wrapper.DIRECTORY)):
+    path = container.env_values.get("PATH") or ""
+    if not (wrapper.guards(container) and path.startswith(wrapper.DIRECTORY)):
         return (
             f"{name} has another image or PATH than etcd, so nothing would keep it from changing the members"
         )

@@ -1,9 +1,9 @@
 """A replacement's advice is for a failed member. A drill gives none that would harm or mislead a healthy etcd."""
 
 from replace_etcd.diagnosis import released_rollout
-from replace_etcd.drill.members import _for_healthy_etcd
+from replace_etcd.drill.members import _check_same_members, _for_healthy_etcd
 from replace_etcd.models.drill import DrillRequest
-from replace_etcd.models.plan import DRAIN, Check
+from replace_etcd.models.plan import DRAIN, Check, Member
 from replace_etcd.models.remedy import Remedy
 
 REQUEST = DrillRequest(user_cluster="a")
@@ -25,3 +25,9 @@ def test_a_rollout_is_to_be_finished_and_no_member_is_said_to_fail():
 
 def test_a_blocked_drain_is_an_obstacle():
     assert _for_healthy_etcd(Check.warn(DRAIN, "a budget admits no eviction"), REQUEST).verdict == "refuse"
+
+
+def test_a_drill_during_which_a_member_has_changed_does_not_pass():
+    kept, old, new = (Member(id=each, peer_urls=["http://a"]) for each in "abc")
+    assert _check_same_members([kept, old], [old, kept], REQUEST).verdict == "ok"
+    assert _check_same_members([kept, old], [kept, new], REQUEST).verdict == "refuse"

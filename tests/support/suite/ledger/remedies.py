@@ -24,7 +24,7 @@ ONLY_READ = (
     "diagnosis.next_action._",
     "diagnosis.next_action.next_action",
     "diagnosis.advice.outside_template.dns_pods",
-    "drill.members._for_healthy_etcd",
+    "drill.members.remedy_to_diagnose",
     "preflight.failed_check.",
 )
 """These add a command that shows a pod, a log, a plan, a new diagnosis or whether the API server is ready."""
