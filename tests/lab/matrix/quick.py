@@ -46,6 +46,7 @@ ELSEWHERE = {
         "the model has three members, no Service and no shared node; see tests/lab/e2e/test_in_place.py",
     ),
     **{row.activity: "a recovery needs etcd's files: see tests/lab/matrix/recovery" for row in ROWS},
+    "drill": "changes only its own Pods, in a workflow of its own; tests/nodes/test_drill.py kills it",
     "diagnose": "only reads, in a workflow of its own",
     "discover_etcd": "only reads, in a workflow of its own",
     "survey_etcd": "only reads, in a workflow of its own",
