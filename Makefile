@@ -35,7 +35,7 @@ PIP := $(BIN)/python -m pip --quiet --disable-pip-version-check
 LOCKED := --no-deps --require-hashes --only-binary :all: --requirement
 IDENTITY := -c 'import sys; print(sys.base_prefix, sys.version)'
 define install
-@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' || { echo "Python 3.11 or newer is needed; name one with: make PYTHON=python3.12 $(MAKECMDGOALS)" >&2; exit 1; }
+@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 15))' || { echo "Python 3.15 or newer is needed; name one with: make PYTHON=python3.15 $(MAKECMDGOALS)" >&2; exit 1; }
 @$(PYTHON) -c 'import ensurepip, venv' 2>/dev/null || { echo "This Python has no venv or no pip; on Debian and Ubuntu: apt install python3-venv" >&2; exit 1; }
 @[ -x $(BIN)/pip ] && [ "$$($(BIN)/python $(IDENTITY) 2>&1)" = "$$($(PYTHON) $(IDENTITY))" ] || $(PYTHON) -m venv --clear $(VENV)
 @$(BIN)/python scripts/locked_wheels.py check $< $(MAKECMDGOALS)
@@ -186,7 +186,7 @@ lint: $(VENV)/.ready
 
 # The locks hold for every supported CPython, on x86-64 and arm64: `--universal` writes markers, not one machine's
 # choice. Pins stay as they are; `make lock ARGS=--upgrade` moves them.
-COMPILE := pip compile --quiet --universal --generate-hashes --python-version 3.11 --only-binary :all: \
+COMPILE := pip compile --quiet --universal --generate-hashes --python-version 3.15 --only-binary :all: \
 	--no-emit-index-url --no-header $(ARGS)
 
 lock: $(VENV)/.ready

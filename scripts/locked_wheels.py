@@ -20,7 +20,7 @@ from pip._vendor.packaging import tags
 from pip._vendor.packaging.markers import Marker
 
 TAGS_FILE = "requirements-wheels.lock"
-OLDEST_MINOR = 11
+OLDEST_MINOR = 15
 PIN = re.compile(r"^(?P<pin>[a-z0-9]\S*==\S+)(?: ; (?P<marker>.*?))? \\$", re.MULTILINE)
 SUPPORTED_SYSTEMS = "Linux with glibc 2.28 or newer, on x86-64 or arm64"
 

@@ -32,7 +32,7 @@ jobs:
         run: scripts/release/names.sh >>"$GITHUB_OUTPUT"
       - uses: actions/setup-python@e797f83bcb11b83ae66e0230d6156d7c80228e7c # v6.0.0
         with:
-          python-version: "3.11"
+          python-version: "3.15"
       - run: make dist docs IMAGE="$IMAGE"
         env:
           IMAGE: ${{ steps.names.outputs.image }}

@@ -26,7 +26,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@e797f83bcb11b83ae66e0230d6156d7c80228e7c # v6.0.0
         with:
-          python-version: "3.11"
+          python-version: "3.15"
       # The runner has runc from Docker.
       - run: sudo apt-get update && sudo apt-get install --yes containernetworking-plugins busybox
       # The runner's containerd 2 lacks CRI v1alpha2, which kubelet 1.22 needs. /usr/local/bin comes first on PATH.

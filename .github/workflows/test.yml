@@ -19,7 +19,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@e797f83bcb11b83ae66e0230d6156d7c80228e7c # v6.0.0
         with:
-          python-version: "3.11"
+          python-version: "3.15"
       - run: make docs
       # Ubuntu restricts user namespaces, and without them the tests that start a lab are deselected.
       - run: sudo sysctl --write kernel.apparmor_restrict_unprivileged_userns=0

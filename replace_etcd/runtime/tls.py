@@ -1,7 +1,7 @@
 """TLS contexts that accept the certificates which kubectl and other Go programs accept.
 
-From 3.13 on, Python refuses an authority without a key usage or a key identifier, as `openssl req -x509` makes one.
-Before 3.13, Python refuses an intermediate authority unless its root is trusted too.
+By default, Python refuses an authority without a key usage or a key identifier, as `openssl req -x509` makes one.
+Go also trusts an intermediate authority without its root.
 """
 
 import ssl

@@ -3,11 +3,11 @@
 import asyncio
 import gzip
 import shutil
-import sys
 import tarfile
 import tempfile
 import zlib
 from collections.abc import AsyncIterator
+from compression import zstd
 from contextlib import ExitStack, asynccontextmanager
 from pathlib import Path
 from typing import IO, cast
@@ -16,11 +16,6 @@ from replace_etcd.models.errors import SnapshotDamaged
 from replace_etcd.models.in_words import size_in_words
 from replace_etcd.settings import Settings
 from replace_etcd.snapshot.file import MARGIN, size_of_database
-
-if sys.version_info >= (3, 14):
-    from compression import zstd
-else:
-    from backports import zstd
 
 LARGEST_UNPACKED = 16 * 2**30
 """Twice the largest database that etcd recommends. The limit covers all files of an archive together."""

@@ -7,6 +7,7 @@ from the end of the install.
 import asyncio
 import os
 import shutil
+import stat
 import subprocess
 import sys
 import tempfile
@@ -46,7 +47,9 @@ SOURCES = (
 NOBODY = 65534
 USER = {"user": NOBODY, "group": NOBODY, "extra_groups": []} if os.geteuid() == 0 else {}
 # Root's own interpreter may be in a home that other users cannot read.
-PYTHON = f"/usr/bin/python3.{sys.version_info.minor}" if USER else os.path.realpath(sys.executable)
+OWN_PYTHON = Path(sys.executable).resolve()
+IS_HIDDEN = USER and not all(folder.stat().st_mode & stat.S_IXOTH for folder in OWN_PYTHON.parents)
+PYTHON = f"/usr/bin/python3.{sys.version_info.minor}" if IS_HIDDEN else str(OWN_PYTHON)
 COMMIT = ("-c", "user.name=test", "-c", "user.email=test@localhost", "commit", "--quiet", "--message", "x")
 
 

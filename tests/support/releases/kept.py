@@ -107,6 +107,6 @@ def _end_of(history):
 
 
 def unpack(archive: bytes, directory: Path) -> None:
-    """Extract a tar archive as the current user. Python's `tarfile` has a filter for that only from 3.11.4 on."""
+    """Extract a tar archive as the current user."""
     directory.mkdir(exist_ok=True)
     subprocess.run(["tar", "--no-same-owner", "-xf", "-"], input=archive, cwd=directory, check=True)

@@ -82,7 +82,7 @@ def inside(pod: Sandbox) -> Iterator[None]:
 
 
 def _enter(namespace: int) -> None:
-    if LIBC.setns(namespace, 0) != 0:  # os.setns is new in Python 3.12
+    if LIBC.setns(namespace, 0) != 0:  # a Python that was built for an old glibc lacks os.setns
         raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
 
 

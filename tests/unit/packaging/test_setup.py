@@ -35,11 +35,10 @@ def write_lock(folder, wheels, marker=""):
 
 @pytest.mark.parametrize("machine", ["x86_64", "aarch64"])
 @pytest.mark.parametrize("lock", [DEMO, FULL, "requirements-runtime.lock"])
-def test_the_locks_have_wheels_for_the_documented_pythons(lock, machine):
-    for minor in range(11, 16):
-        python = cpython(minor, glibc(28, machine))
-        on_machine = Python(python.accepted, {**python.variables, "platform_machine": machine})
-        assert on_machine.lacks(packages_of(ROOT / lock)) == []
+def test_the_locks_have_wheels_for_the_documented_python(lock, machine):
+    python = cpython(locked_wheels.OLDEST_MINOR, glibc(28, machine))
+    on_machine = Python(python.accepted, {**python.variables, "platform_machine": machine})
+    assert on_machine.lacks(packages_of(ROOT / lock)) == []
 
 
 def test_the_tags_of_every_pin_are_recorded():
@@ -52,18 +51,18 @@ def test_the_record_has_the_tags_and_no_address():
         [[packages]]
         name = "a-b"
         version = "1.0"
-        wheels = [{ url = "file:///a-b/a_b-1.0-2-cp311-abi3-linux_x86_64.whl" }]
+        wheels = [{ url = "file:///a-b/a_b-1.0-2-cp315-abi3-linux_x86_64.whl" }]
     """
-    assert locked_wheels.record(pylock) == "a-b==1.0 cp311-abi3-linux_x86_64\n"
+    assert locked_wheels.record(pylock) == "a-b==1.0 cp315-abi3-linux_x86_64\n"
 
 
 @pytest.mark.parametrize(
     ("wheels", "marker", "versions"),
     [
-        ("cp311-cp311-manylinux_2_28_x86_64 cp313-cp313-manylinux2014_x86_64", "", ["3.11", "3.13"]),
-        ("cp312-abi3-manylinux_2_28_x86_64 cp313-cp313-win32", "", ["3.12", "3.13"]),
-        ("cp313-cp313-manylinux_2_28_x86_64", " ; python_full_version >= '3.12'", ["3.11", "3.13"]),
-        ("cp313-cp313t-manylinux_2_28_x86_64", "", []),
+        ("cp315-cp315-manylinux_2_28_x86_64 cp317-cp317-manylinux2014_x86_64", "", ["3.15", "3.17"]),
+        ("cp316-abi3-manylinux_2_28_x86_64 cp317-cp317-win32", "", ["3.16", "3.17"]),
+        ("cp317-cp317-manylinux_2_28_x86_64", " ; python_full_version >= '3.16'", ["3.15", "3.17"]),
+        ("cp317-cp317t-manylinux_2_28_x86_64", "", []),
         ("pp311-pypy311_pp73-manylinux_2_28_x86_64", "", []),
         ("py3-none-manylinux_2_34_x86_64", "", []),
         ("py3-none-musllinux_1_2_x86_64", "", []),
