@@ -273,7 +273,7 @@ class OldDataActivities(Activities):
         try:
             directory = old_data_directory(target, data_directory_in_container(pod, target.container))
             return await self._execute(pod, target.container, deletion_command(target, directory))
-        except (NotFound, NotStarted, OutcomeUnknown):  # for a missing shell, containerd sends no exit code
+        except NotFound, NotStarted, OutcomeUnknown:  # for a missing shell, containerd sends no exit code
             return None
 
     async def _execute(self, pod: Pod, container: str, command: list[str]) -> CommandResult:

@@ -190,7 +190,7 @@ class JanitorActivities(Activities):
         return StepResult(note=f"PodDisruptionBudget {name} was created again")
 
     @property
-    def _of_recoveries(self) -> "JanitorActivities":
+    def _of_recoveries(self) -> JanitorActivities:
         """The same steps on the records of recoveries, whose ConfigMaps have another name."""
         return JanitorActivities(for_recovery(self._tools))
 

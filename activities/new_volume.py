@@ -168,7 +168,7 @@ class NewVolumeActivities(Activities):
         try:
             manifest = volume_trial_pod(own, target, settings, places, takes_room=places != old_node)
             pod = await trial.create(POD, manifest)
-        except (Forbidden, Invalid):  # a quota may have room for the member's requests only once
+        except Forbidden, Invalid:  # a quota may have room for the member's requests only once
             pod = await trial.create(POD, volume_trial_pod(own, target, settings, places, takes_room=False))
         pod = await self._until_started(pod, unless_no_room=bool(old_node))
         if not has_started(pod):

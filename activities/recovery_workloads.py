@@ -291,7 +291,7 @@ class RecoveryWorkloadActivities(RecoveryActivities):
         async def stop(pod: Pod) -> None:
             try:
                 await lifecycle.delete(self._tools, attempt, pod)
-            except (NotYet, Forbidden):
+            except NotYet, Forbidden:
                 staying.append(pod.name)
 
         report_progress(f"waiting until the pods of {client} have ended")

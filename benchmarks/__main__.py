@@ -1,7 +1,5 @@
 """`python -m benchmarks PART` runs one benchmark, and writes its result into `benchmarks/results`."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import re

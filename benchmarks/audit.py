@@ -3,8 +3,6 @@
 The audit repeats the ended runs that the newest release has stored, so that both installations can read it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import subprocess

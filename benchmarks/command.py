@@ -1,7 +1,5 @@
 """Times one command on real kubelets: a script, or the plugin in local mode, perhaps through a slow link."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import statistics

@@ -3,8 +3,6 @@
 One etcd is real, in a lab. The etcd of a fleet is the model of the fault matrix, behind the simulated API server.
 """
 
-from __future__ import annotations
-
 import asyncio
 import tempfile
 import time

@@ -5,8 +5,6 @@ clusters fit on one machine; a size such as `10real` uses real etcd. The worker 
 API server and this process, which simulates the kubelets, so a worker with its own cores is faster.
 """
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import tempfile

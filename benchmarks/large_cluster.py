@@ -1,7 +1,5 @@
 """What a large or overloaded cluster costs, on real kubelets: bytes and memory in a crowd, and time with errors."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import json

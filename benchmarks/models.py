@@ -1,7 +1,5 @@
 """The format of the files in `benchmarks/results`, from which the tables are generated."""
 
-from __future__ import annotations
-
 import os
 import platform
 import statistics

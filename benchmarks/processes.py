@@ -1,7 +1,5 @@
 """Reads the memory, the CPU time and the directory of a process from /proc."""
 
-from __future__ import annotations
-
 import os
 from contextlib import suppress
 from pathlib import Path

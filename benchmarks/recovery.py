@@ -3,8 +3,6 @@
 A restored member has an empty log. So each further run begins with a copy of the data that the lab had at first.
 """
 
-from __future__ import annotations
-
 import asyncio
 import tempfile
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A replacement in place on real kubelets: `start --yes` against a script without any check."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 import tempfile

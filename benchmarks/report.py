@@ -1,7 +1,5 @@
 """Writes the generated figures into docs/contributors/benchmarks.md and the README."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

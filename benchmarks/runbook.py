@@ -1,7 +1,5 @@
 """The runbook and its rollback on real kubelets: a shared worker against the vendor's commands as a script."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

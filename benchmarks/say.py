@@ -1,7 +1,5 @@
 """Progress output of the benchmarks."""
 
-from __future__ import annotations
-
 
 def say(words: str) -> None:
     """Print a line without buffering."""

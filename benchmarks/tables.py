@@ -1,7 +1,5 @@
 """Generates the figures of docs/contributors/benchmarks.md and the README from the files in `benchmarks/results`."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Assembles a lab: control plane, nodes, user cluster, writers, faults and judge."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from contextlib import AsyncExitStack

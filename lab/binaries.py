@@ -6,8 +6,6 @@ folder for Kubernetes. Kubernetes and Temporal each have a fallback, which `fall
 from the base system.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

@@ -1,7 +1,5 @@
 """The client of a running lab's control socket, used by the demo, the tests and the commands."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Sequence
 from pathlib import Path

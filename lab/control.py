@@ -6,8 +6,6 @@ GET /status, /report, /evidence, /members; POST /probe, /faults, /traffic/start,
 /nodes/NAME/command. Every body and answer is JSON; an error is `{"error": "one sentence"}`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import signal
 from collections.abc import Awaitable, Callable

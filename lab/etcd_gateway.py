@@ -4,8 +4,6 @@ The lab has its own etcd client so that a judgement never depends on the code un
 pod's current address, under the name in their certificate.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 import secrets
@@ -195,7 +193,7 @@ class EtcdGateway:
         """Delete a lease."""
         await self.call(replica, "lease/revoke", {"ID": lease})
 
-    async def watch(self, replica: str, prefix: str, revision: int) -> AsyncGenerator[Json, None]:
+    async def watch(self, replica: str, prefix: str, revision: int) -> AsyncGenerator[Json]:
         """Yield the responses of a watch that starts at a revision. It uses the token of an earlier request."""
         wanted = {"key": encode(prefix), "range_end": encode(_end_of(prefix)), "start_revision": revision}
         async with self._request(replica, "v3/watch", {"create_request": wanted}, None) as response:
@@ -208,7 +206,7 @@ class EtcdGateway:
             async with self._request(replica, "version", None, 2.0) as response:
                 await response.read()
                 return response.ok
-        except (NotSent, Unreachable):
+        except NotSent, Unreachable:
             return False
 
     async def status(self, replica: str) -> Json:
@@ -219,7 +217,7 @@ class EtcdGateway:
         """Whether the member can accept writes: it answers, has a leader, and is not a learner."""
         try:
             status = await self.status(replica)
-        except (NotSent, Refused, Unreachable):
+        except NotSent, Refused, Unreachable:
             return False
         return status.get("leader", "0") != "0" and not status.get("isLearner")
 

@@ -1,7 +1,5 @@
 """Detects the features of the lab's etcd that differ between etcd releases."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Enables etcd's authentication, as a hosted control plane does after the members have formed a cluster."""
 
-from __future__ import annotations
-
 from lab.etcd_gateway import EtcdGateway, Login
 
 ROOT = "root"

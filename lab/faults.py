@@ -4,8 +4,6 @@ Each call returns when the fault has taken effect. A process is paused before it
 would overwrite the damage, and the node agent would restart a killed etcd before its files were deleted.
 """
 
-from __future__ import annotations
-
 import shutil
 import signal
 from collections.abc import Callable, Sequence

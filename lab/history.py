@@ -3,8 +3,6 @@
 The judge reads the history afterwards; the final state alone would not show temporary changes.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Collection
 

@@ -7,8 +7,6 @@ It starts the supervisor and reaps orphans. It exits with the supervisor, or a f
 its end of the lifeline, a pipe that also closes when the runner is killed. It imports no other lab module.
 """
 
-from __future__ import annotations
-
 import ctypes
 import os
 import select

@@ -4,8 +4,6 @@ These are pure functions of the observations. They are tested with passing and f
 (tests/unit/lab/test_judge.py), since a judge that has never reported a failure cannot be trusted.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 

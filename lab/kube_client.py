@@ -4,8 +4,6 @@ The product has a separate client, so that a bug in one client cannot mask the s
 sees the API server's unmodified responses.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import AsyncIterator, Callable, Mapping

@@ -1,7 +1,5 @@
 """Writes and reads self-contained kubeconfig files, with the client certificate inline."""
 
-from __future__ import annotations
-
 import base64
 import os
 import ssl

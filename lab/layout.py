@@ -1,7 +1,5 @@
 """The files that a lab keeps in its directory on the host."""
 
-from __future__ import annotations
-
 import shutil
 from contextlib import suppress
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The responses of a lab's control socket, read by the demo, the tests and the benchmarks."""
 
-from __future__ import annotations
-
 from typing import Literal
 
 from pydantic import BaseModel, ConfigDict

@@ -1,7 +1,5 @@
 """Finds out how this machine lets a lab have its own namespaces, or why it does not."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """Reads the state of the admin cluster and of etcd from outside, and waits until both are healthy."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import json

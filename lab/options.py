@@ -1,7 +1,5 @@
 """The options of a lab: one model, shared by the command line, the demo and the tests."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 from typing import Annotated, Literal, Self

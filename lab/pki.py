@@ -5,8 +5,6 @@ etcd checks peers by their certificate's names, so its certificate carries the r
 address.
 """
 
-from __future__ import annotations
-
 import datetime
 from collections.abc import Sequence
 from dataclasses import dataclass

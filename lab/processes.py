@@ -5,8 +5,6 @@ order of the shutdown. The kernel kills each process when its parent dies, so ev
 process behind.
 """
 
-from __future__ import annotations
-
 import asyncio
 import ctypes
 import os

@@ -4,8 +4,6 @@ A socket stays in the network namespace in which it was created. So the runner c
 host's loopback interface and passes it to the lab, which then needs no process and no route on the host.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 

@@ -5,8 +5,6 @@ loopback interface. The lab ends however the runner exits, because the lab's fir
 runner (the lifeline).
 """
 
-from __future__ import annotations
-
 import asyncio
 import fcntl
 import json

@@ -3,8 +3,6 @@
 The real controller watches both objects, and reverts an edit or a deletion within seconds.
 """
 
-from __future__ import annotations
-
 import asyncio
 
 import aiohttp
@@ -44,7 +42,7 @@ class SeedController:
                 changed.clear()
                 try:
                     await self._write(resource, wanted)
-                except (ApiError, aiohttp.ClientError, TimeoutError):
+                except ApiError, aiohttp.ClientError, TimeoutError:
                     changed.set()
                     await asyncio.sleep(RETRY)
         finally:

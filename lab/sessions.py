@@ -5,8 +5,6 @@ records what happened; `lab.judge` decides whether that counts against an operat
 a session changes neither the keys nor the revision.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from contextlib import aclosing, suppress
@@ -41,7 +39,7 @@ class Lease:
                 answer = await self._gateway.grant(self._member, LEASE_SECONDS, timeout=RENEWAL_PERIOD)
             else:
                 answer = await self._gateway.renew(self._member, self.id, timeout=RENEWAL_PERIOD)
-        except (NotSent, Refused):
+        except NotSent, Refused:
             return None
         except Unreachable:
             await self._count_blocked_time(began)

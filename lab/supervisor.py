@@ -4,8 +4,6 @@ It reports to the runner in JSON lines over a pipe: `{"progress": ...}` while th
 or `{"error": ...}`. At SIGTERM, which also comes when the runner has gone, it removes its files and ends.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import logging

@@ -3,8 +3,6 @@
 The binary is the `temporal` CLI that set-up has fetched; nothing is downloaded here.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import random

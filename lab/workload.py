@@ -8,8 +8,6 @@ client does: a member that does not answer is skipped, and probed in the backgro
 While the writers run, a session through each member renews a lease and watches the writes.
 """
 
-from __future__ import annotations
-
 import asyncio
 import datetime
 import itertools
@@ -211,7 +209,7 @@ class Workload:
         except asyncio.CancelledError:
             self.ledger.unknown += 1
             raise
-        except (Unreachable, Refused):
+        except Unreachable, Refused:
             self.ledger.unknown += 1
             self._leave_out(member)
         else:

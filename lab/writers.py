@@ -4,20 +4,17 @@ On the lab's event loop the writes would wait for other work, such as a node age
 delay would be reported as a gap between etcd's acknowledgements.
 """
 
-from __future__ import annotations
-
 import asyncio
 import sys
 import threading
 from collections.abc import Collection, Coroutine, Mapping, Sequence
-from typing import Any, Self, TypeVar
+from typing import Any, Self
 
 from lab.etcd_gateway import EtcdGateway
 from lab.judge import Sighting
 from lab.models import ClientHarm, TrafficReport
 from lab.workload import Ledger, Workload
 
-T = TypeVar("T")
 SWITCH_INTERVAL = 0.0005
 """The interpreter's thread switch interval in seconds: how long a busy thread can keep the other thread waiting."""
 
@@ -75,5 +72,5 @@ class Writers:
         """Return the statistics of the writes so far."""
         return self._workload.report()
 
-    async def _there(self, work: Coroutine[Any, Any, T]) -> T:
+    async def _there[T](self, work: Coroutine[Any, Any, T]) -> T:
         return await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(work, self._loop))

@@ -6,8 +6,6 @@ end-to-end test is scheduled separately, unless it is in a class that shares a l
 in two serial groups, because a control plane uses CPU time even when idle.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

@@ -14,7 +14,7 @@ from typing import Any
 from temporalio import workflow
 from temporalio.exceptions import ActivityError, ApplicationError, WorkflowAlreadyStartedError
 
-from workflows.engine.activities import Activity, ResultT, start
+from workflows.engine.activities import Activity, start
 from workflows.engine.answers import accept
 from workflows.engine.audit import of_interrupted
 from workflows.engine.delivery import hand_over
@@ -51,7 +51,7 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.phase import PAST_THE_REMOVAL, Phase
     from replace_etcd.models.request import Limits
     from replace_etcd.models.result import Outcome
-    from replace_etcd.models.steps import Fence, RemovalSettled
+    from replace_etcd.models.steps import Fence, RemovalSettled, StepResult
     from replace_etcd.runs.web_ui import restored_details
     from replace_etcd.temporal.admin_clusters import prefix_of
     from replace_etcd.temporal.search_attributes import (
@@ -170,7 +170,7 @@ class RestoreInterruptedReplacement:
         workflow.upsert_search_attributes([OUTCOME.value_set(Outcome.INTERRUPTED.value)])
         return self._with_result(found.because(*statements), found.verdict, Outcome.INTERRUPTED)
 
-    async def _take_over(
+    async def _take_over[ResultT: StepResult](
         self, step: Activity[TakeOverInput, ResultT], found: Restored, by_hand: str | None
     ) -> ResultT:
         """Make this run the record's owner, so that the earlier run can change nothing."""

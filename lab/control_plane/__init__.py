@@ -4,8 +4,6 @@ Both are started the same way and answer the same API; tests/lab/simulation/test
 runs on the host's loopback, for tests, or inside the lab's network namespace.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Protocol

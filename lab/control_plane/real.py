@@ -5,8 +5,6 @@ default controller and admission plugin does. etcd speaks over Unix sockets in t
 nobody else reaches it and no port can be taken.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from ipaddress import IPv4Network
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Helpers for both control planes: reserving a port, and waiting until the API server is ready."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from contextlib import suppress

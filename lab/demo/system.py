@@ -9,7 +9,6 @@ from collections.abc import AsyncIterator, Awaitable, Mapping, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TypeVar
 from urllib.parse import quote
 
 from temporalio.client import Client
@@ -29,7 +28,6 @@ from replace_etcd.runtime.waiting import reported_by, waiting_for
 from replace_etcd.temporal import replacements
 from replace_etcd.temporal.encryption import Encryption, data_converter
 
-T = TypeVar("T")
 START_TIMEOUT = 60.0
 POLL_SECONDS = 0.1
 LOG_LINES = 10
@@ -78,7 +76,7 @@ class DemoSystem:
                 f"the worker does not poll its task queue; {self._end_of_log()}", Exit.FAILED
             ) from None
 
-    async def while_worker_lives(self, work: Awaitable[T]) -> T:
+    async def while_worker_lives[T](self, work: Awaitable[T]) -> T:
         """Await `work`, which needs the worker; if the worker exits first, fail with the last lines of its log."""
 
         async def fail_after_exit() -> None:

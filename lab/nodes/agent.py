@@ -4,8 +4,6 @@ It registers the node, renews the node's lease, watches the pods bound to the no
 Stopping the agent simulates a kubelet crash: the lease expires, exec stops responding, and the pods keep running.
 """
 
-from __future__ import annotations
-
 import asyncio
 import copy
 import logging

@@ -1,7 +1,5 @@
 """All nodes of the lab together, with their network and the cluster DNS."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import shutil

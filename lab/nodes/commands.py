@@ -1,7 +1,5 @@
 """Runs a short command of the base system and waits for it to exit."""
 
-from __future__ import annotations
-
 import asyncio
 
 

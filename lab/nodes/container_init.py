@@ -8,8 +8,6 @@ process and its exit status. The descriptor closes when exec succeeds; any other
 failure.
 """
 
-from __future__ import annotations
-
 import ctypes
 import errno
 import fcntl

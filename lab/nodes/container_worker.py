@@ -3,8 +3,6 @@
 The delays of a crash loop are a tenth of a kubelet's, so that a lab is not spent waiting.
 """
 
-from __future__ import annotations
-
 import asyncio
 import signal
 from collections.abc import Callable

@@ -5,8 +5,6 @@ certificate only when one of its names resolves to the address that the connecti
 a pod that was created again is found under its new address at once.
 """
 
-from __future__ import annotations
-
 import asyncio
 import struct
 from collections.abc import Callable
@@ -83,7 +81,7 @@ class DnsServer(asyncio.DatagramProtocol):
         """Answer a query; ignore a packet that is not a query."""
         try:
             reply = answer(data, self._resolve, self._reverse, addr[0])
-        except (IndexError, struct.error, UnicodeDecodeError):
+        except IndexError, struct.error, UnicodeDecodeError:
             return
         if self._transport is not None:
             self._transport.sendto(reply, addr)

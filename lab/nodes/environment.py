@@ -4,8 +4,6 @@ Variables of ConfigMaps and Secrets, some fields of the downward API, `$(VAR)` i
 are left alone, `$$(VAR)` is an escape), the hosts file and the resolver's search list.
 """
 
-from __future__ import annotations
-
 import re
 
 from lab.nodes.images import TOOLS, entrypoint

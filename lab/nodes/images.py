@@ -5,8 +5,6 @@ shell until etcd 3.6. The image bitnami/etcd has an entrypoint that changes the 
 a launcher that also changes the membership, and that runs in etcd's image.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from lab.nodes.launcher import Mount

@@ -1,7 +1,5 @@
 """The two ways in which the simulated nodes run containers: in Linux namespaces, or as plain processes."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from lab.nodes.dns import DnsServer

@@ -3,8 +3,6 @@
 Like a kubelet it requires the API server's client certificate from every caller.
 """
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 from collections.abc import Awaitable, Callable

@@ -4,8 +4,6 @@ A started process belongs to a container's PID namespace, but the supervisor rec
 a child subreaper, so it inherits each process that a helper of `container_init` forks.
 """
 
-from __future__ import annotations
-
 import asyncio
 import ctypes
 import json

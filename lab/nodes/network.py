@@ -4,8 +4,6 @@ It simulates the CNI plug-in. As on a real cluster every pod has an address and 
 is created again gets a new address. Nothing is routed: neither pods nor nodes can be reached from the host.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The Node object and the Lease that a kubelet keeps in the API."""
 
-from __future__ import annotations
-
 import datetime
 
 from lab.nodes.kubelet_api import PORT

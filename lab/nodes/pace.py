@@ -4,8 +4,6 @@ Without these delays a lab hides failures: a member that is started too early ex
 runbook as written does not lose the quorum. The delays are off while a lab starts, to save time.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 

@@ -3,8 +3,6 @@
 A pure function of the pod and what the node knows of it. The scheduler's condition stays as it is.
 """
 
-from __future__ import annotations
-
 from lab.nodes.records import ContainerRecord, Json, PodRecord, Terminated, now, timestamp
 
 

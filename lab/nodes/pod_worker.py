@@ -4,8 +4,6 @@ It sets up volumes and the network, then runs the init containers and the contai
 SIGTERM, waits for the grace period, sends SIGKILL, and only then removes the Pod object.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import signal
@@ -196,7 +194,7 @@ class PodWorker:
             except ApiError as error:
                 if error.code in {404, 409, 422}:
                     return
-            except (aiohttp.ClientError, TimeoutError):
+            except aiohttp.ClientError, TimeoutError:
                 pass
             else:
                 return

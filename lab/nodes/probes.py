@@ -4,8 +4,6 @@ One difference from a kubelet is on purpose: until the first success a readiness
 a second, so that a lab need not wait out a whole period to learn that a container is up.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import suppress

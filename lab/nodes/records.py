@@ -3,8 +3,6 @@
 A stopped node agent leaves its pods running. After a restart the agent finds them here, with their restart counts.
 """
 
-from __future__ import annotations
-
 import datetime
 import time
 import uuid

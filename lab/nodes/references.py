@@ -1,7 +1,5 @@
 """Reads what a pod refers to by name: ConfigMaps, Secrets, claims, and the keys that it selects from them."""
 
-from __future__ import annotations
-
 import base64
 import re
 from collections.abc import Mapping

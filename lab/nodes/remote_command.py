@@ -5,8 +5,6 @@ message on 255 closes a channel. The only sign of a finished command is the Stat
 command goes on in the container: its output is read and thrown away.
 """
 
-from __future__ import annotations
-
 import asyncio
 import fcntl
 import json

@@ -3,8 +3,6 @@
 It outlives the node agent, as containerd outlives a kubelet: the pods keep running when the agent stops.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from dataclasses import dataclass

@@ -1,12 +1,8 @@
 """Helpers for the cancellation of asyncio tasks, used throughout the node agent."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Coroutine
-from typing import Any, TypeVar
-
-T = TypeVar("T")
+from typing import Any
 
 
 async def cancelled(*tasks: asyncio.Task[Any]) -> None:
@@ -17,7 +13,7 @@ async def cancelled(*tasks: asyncio.Task[Any]) -> None:
         await asyncio.wait(tasks)
 
 
-async def uninterrupted(work: Coroutine[Any, Any, T]) -> T:
+async def uninterrupted[T](work: Coroutine[Any, Any, T]) -> T:
     """Finish the work even if the caller is cancelled; otherwise a half-started container would never be cleaned up."""
     task = asyncio.ensure_future(work)
     try:

@@ -5,8 +5,6 @@ network disk is a directory of the lab, and moves with its pod. ReadWriteOnce is
 on the same node, just as on a real node.
 """
 
-from __future__ import annotations
-
 import re
 import shutil
 from pathlib import Path

@@ -4,8 +4,6 @@ The node sees the machine's programs, but has its own /run, /mnt, /var/lib and /
 use their usual paths and write nothing to the machine. Arguments: name, disk, cgroups.
 """
 
-from __future__ import annotations
-
 import ctypes
 import os
 import signal

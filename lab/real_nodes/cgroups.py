@@ -4,8 +4,6 @@ A running lab holds a lock on each of its cgroups. An unlocked cgroup is removed
 if the lab was killed, or by the next lab if both were killed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import fcntl
 import os

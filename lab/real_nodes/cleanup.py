@@ -4,8 +4,6 @@ Namespaces are emptied and not deleted. The namespace controller waits five seco
 finalized a namespace in its place, the controller would go on to empty the next namespace of the same name.
 """
 
-from __future__ import annotations
-
 import asyncio
 from functools import partial
 

@@ -1,7 +1,5 @@
 """All real nodes of a lab, and the services that they share: the network, the cluster DNS and the image registry."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 import signal

@@ -3,8 +3,6 @@
 The defaults are kept wherever a lab can have them, above all the back-off of restarts and of image pulls.
 """
 
-from __future__ import annotations
-
 import json
 import resource
 import shutil

@@ -1,7 +1,5 @@
 """Finds the containers of a real node in containerd's state directory, so that a fault needs no API server."""
 
-from __future__ import annotations
-
 import json
 import os
 from contextlib import suppress

@@ -4,8 +4,6 @@ So the name of a pod that was created again leads to its old address, or to none
 differs: a name that has never existed is not cached, because every new etcd of a test would wait for its own peers.
 """
 
-from __future__ import annotations
-
 import os
 import random
 import time

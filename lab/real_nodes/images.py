@@ -3,8 +3,6 @@
 Tests depend only on which programs an image has: a command that needs a shell must fail in an image without a shell.
 """
 
-from __future__ import annotations
-
 import hashlib
 import io
 import json

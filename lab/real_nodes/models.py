@@ -1,7 +1,5 @@
 """The control socket requests for an image, and for a new user cluster."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any, Literal
 

@@ -1,7 +1,5 @@
 """The cluster DNS of real nodes, answered from Services and EndpointSlices as CoreDNS does."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from lab.kube_client import Json

@@ -3,8 +3,6 @@
 The API server, the cluster DNS and the image registry listen on the bridge's address. No route leads anywhere else.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 from ipaddress import IPv4Network

@@ -1,7 +1,5 @@
 """One real node: its namespaces, its disk, and containerd, the kubelet and kube-proxy inside them."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import re

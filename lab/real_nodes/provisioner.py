@@ -4,8 +4,6 @@ This module does the work of CSI's external provisioner and external attacher. T
 attach/detach controller decides where a volume is attached, and the kubelet mounts it through `csi_driver`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 from contextlib import suppress

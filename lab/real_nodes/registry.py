@@ -4,8 +4,6 @@ The nodes really pull, so `imagePullPolicy` works, and an unpublished image ends
 own error: "not found" for a host that the lab serves, "no such host" for any other host.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from pathlib import Path

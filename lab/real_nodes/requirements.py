@@ -1,7 +1,5 @@
 """Checks that this machine can run real nodes, so that a missing requirement is reported before a kubelet fails."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

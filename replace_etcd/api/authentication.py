@@ -67,7 +67,7 @@ def _secret(headers: Headers, scope: Scope) -> str | None:
     if scheme.lower() == "basic" and accepts_password and not is_browser(headers):
         try:
             return base64.b64decode(value.strip(), validate=True).decode().partition(":")[2]
-        except (binascii.Error, UnicodeDecodeError):
+        except binascii.Error, UnicodeDecodeError:
             return None
     return None
 

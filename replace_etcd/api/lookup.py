@@ -9,7 +9,6 @@ import re
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from http import HTTPStatus
-from typing import TypeVar
 
 from temporalio.client import WorkflowExecutionDescription
 from temporalio.service import RPCError
@@ -23,7 +22,6 @@ from replace_etcd.models.failure import Failure
 from replace_etcd.runs.view import FoundRun, RunView, read_run
 from replace_etcd.temporal import any_id, replacements, upgrades
 
-T = TypeVar("T")
 UUID = any_id.UUID
 SHORT_ID = re.compile(r"[0-9a-f]{4}[-0-9a-f]{0,31}", re.IGNORECASE)
 TEMPORAL_TIMEOUT_SECONDS = 5.0 + any_id.TIMEOUT.total_seconds()
@@ -35,7 +33,7 @@ async def list_page(services: Services, filters: Filters, limit: int, cursor: st
     return await filtered(services, filters, lambda store: store.list(filters, limit=limit, cursor=cursor))
 
 
-async def filtered(services: Services, filters: Filters, question: Callable[[AuditStore], T]) -> T:
+async def filtered[T](services: Services, filters: Filters, question: Callable[[AuditStore], T]) -> T:
     """Ask the audit. A filter for an unknown admin cluster is refused, because no replacement could match it."""
     if filters.admin_cluster:
         # Called only to raise a 422 for an unknown name.

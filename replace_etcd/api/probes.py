@@ -88,7 +88,7 @@ async def _answer(question: Awaitable[bool]) -> bool | None:
     try:
         async with asyncio.timeout(TIMEOUT_SECONDS):
             return await question
-    except (RPCError, AuditUnavailable, TimeoutError):
+    except RPCError, AuditUnavailable, TimeoutError:
         return None
 
 

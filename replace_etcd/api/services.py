@@ -1,11 +1,9 @@
 """The dependencies of the routes, built once when the server starts."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field, replace
-from typing import Annotated, TypeVar
+from typing import Annotated
 
 import structlog
 from fastapi import Depends, Request
@@ -19,8 +17,6 @@ from replace_etcd.api.tokens import TokenFile
 from replace_etcd.audit.keeper import AuditKeeper
 from replace_etcd.audit.store import AuditStore, AuditUnavailable, RunAltered
 from replace_etcd.temporal import requirements
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True)
@@ -54,7 +50,7 @@ class Services:
         errors = [{"field": "admin_cluster", "message": message}]
         raise Problem(422, "invalid-input", f"admin_cluster: {message}", errors=errors)
 
-    async def ask(self, question: Callable[[AuditStore], T]) -> T:
+    async def ask[T](self, question: Callable[[AuditStore], T]) -> T:
         """Call the audit store; 503 if the database does not answer."""
         try:
             return await self.audit.ask(question)

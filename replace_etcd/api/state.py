@@ -5,6 +5,7 @@ import hashlib
 import time
 from collections.abc import Awaitable, Callable
 from datetime import datetime
+from typing import Any
 
 from fastapi import Request
 from pydantic import Field, computed_field
@@ -123,7 +124,7 @@ async def _has_new_events(services: Services, found: FoundRun) -> bool:
 async def _state_of(services: Services, found: FoundRun) -> ReplacementState:
     """A running run has a progress only while a worker reports it."""
     run = await lookup.read(services, found)
-    fields = run.view.model_dump() | {"steps": [], "phase": run.phase, "result": run.result}
+    fields: dict[str, Any] = run.view.model_dump() | {"steps": [], "phase": run.phase, "result": run.result}
     fields["diagnosis"] = run.progress.diagnosis
     if run.is_live or not found.is_running:
         names = (*OF_THE_WORK, *ONLY_FROM_A_WORKER) if run.is_live else OF_THE_WORK

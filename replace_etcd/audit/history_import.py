@@ -181,7 +181,8 @@ class _HistoryReader:
     def _finished(self, event: HistoryEvent, result: dict[str, Any], reason: str = "") -> AuditEvent:
         outcome = TypeAdapter(Outcome).validate_python(result["outcome"]) if "outcome" in result else None
         rest = {key: value for key, value in result.items() if key not in ("steps", "plan")}
-        data = {"reason": result.get("reason") or reason} | ({"result": rest} if outcome else {})
+        data: dict[str, Any] = {"reason": result.get("reason") or reason}
+        data |= {"result": rest} if outcome else {}
         return self._event(event, EventKind.FINISHED, outcome, **data)
 
     def _step(self, event: HistoryEvent, scheduled_id: int, result: Any, error: str) -> Iterator[AuditEvent]:

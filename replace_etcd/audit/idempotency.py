@@ -7,6 +7,7 @@ the start. If the process dies in between, another process may take over the cla
 
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
+from typing import Any
 
 import structlog
 from sqlalchemy import Connection, delete, insert, select, update
@@ -96,7 +97,8 @@ def _recall(connection: Connection, key: str) -> KeyEntry | None:
     row = connection.execute(select(keys).where(keys.c.key == key)).mappings().one_or_none()
     if row is None:
         return None
-    return KeyEntry(**dict(row) | {"claimed_at": datetime.fromisoformat(row["claimed_at"])})
+    fields: dict[str, Any] = dict(row) | {"claimed_at": datetime.fromisoformat(row["claimed_at"])}
+    return KeyEntry(**fields)
 
 
 def _claim(

@@ -4,13 +4,11 @@ The database is opened at its first use, so that the worker and the API can star
 not answer, each caller decides how to continue.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime
-from typing import TYPE_CHECKING, Self, TypeVar
+from typing import TYPE_CHECKING, Self
 
 from replace_etcd.audit.log import Receipt
 from replace_etcd.audit.views import ReplacementView
@@ -20,7 +18,6 @@ from replace_etcd.settings import Settings
 if TYPE_CHECKING:
     from replace_etcd.audit.store import AuditStore, AuditUnavailable
 
-T = TypeVar("T")
 
 RETRY_SECONDS = 3.0
 NO_AUDIT = "there is no audit: REPLACE_ETCD_AUDIT is empty; set it to the audit's database"
@@ -41,7 +38,7 @@ class AuditKeeper:
         """The database that the settings name; None if they name none."""
         return cls(settings.audit, settings.admin_cluster) if settings.audit else None
 
-    async def ask(self, question: Callable[[AuditStore], T]) -> T:
+    async def ask[T](self, question: Callable[[AuditStore], T]) -> T:
         """Call the store in a thread; raises `AuditUnavailable` if it cannot be used."""
         return await asyncio.to_thread(question, await self._opened())
 

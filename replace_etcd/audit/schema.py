@@ -146,7 +146,7 @@ def engine_of(url: str) -> sa.Engine:
             return _sqlite(parsed.set(drivername="sqlite"))
         if backend in POSTGRESQL:
             return _postgresql(parsed)
-    except (ArgumentError, ValueError):  # their texts may quote a part of the password
+    except ArgumentError, ValueError:  # their texts may quote a part of the password
         raise AuditUnavailable(
             "REPLACE_ETCD_AUDIT is not a database URL such as sqlite:////path/audit.db or postgresql://user@host/name"
         ) from None

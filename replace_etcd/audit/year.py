@@ -1,7 +1,5 @@
 """Summarises the replacements of one year: a calendar, the outcomes, and the members replaced more than once."""
 
-from __future__ import annotations
-
 from calendar import monthrange
 from collections import Counter
 from collections.abc import Sequence

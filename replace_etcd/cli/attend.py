@@ -4,8 +4,6 @@ A run advances only while a command attends it, and is suspended otherwise. What
 `questions`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import signal
 import time

@@ -3,14 +3,12 @@
 Each expected error becomes a `CliError`, so that the user sees a message and not a traceback.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
-from typing import TYPE_CHECKING, Any, NoReturn, TypeVar
+from typing import TYPE_CHECKING, Any, NoReturn
 
 from pydantic import TypeAdapter, ValidationError
 from temporalio.api.common.v1 import WorkflowExecution
@@ -49,8 +47,6 @@ from replace_etcd.temporal.sdk_errors import TRANSIENT_STATUSES, in_words
 if TYPE_CHECKING:
     from replace_etcd.local.session import Session
 
-T = TypeVar("T")
-M = TypeVar("M", bound=Message)
 MAX_OUTAGE_SECONDS = 60.0
 MAX_STALL_SECONDS = 60.0
 """Long enough for a worker to restart, or to register a search attribute again."""
@@ -251,7 +247,9 @@ async def deleted_unless_taken(
         raise
 
 
-async def ask_any_worker(request: SurveyRequest | DiscoveryRequest, result: type[M], summary: str) -> M:
+async def ask_any_worker[M: Message](
+    request: SurveyRequest | DiscoveryRequest, result: type[M], summary: str
+) -> M:
     """Connect, run a read-only workflow and return its result. Fails if no worker polls."""
     async with connect() as client:
         await require_worker(client, task_queue())
@@ -259,7 +257,7 @@ async def ask_any_worker(request: SurveyRequest | DiscoveryRequest, result: type
         return await worker_queries.ask_worker(client, task_queue(), request, result, summary)
 
 
-async def wait_for_run(
+async def wait_for_run[T](
     client: Client,
     run: WorkflowHandle[Any, Any],
     wait: Callable[[], Awaitable[T]],
@@ -317,7 +315,7 @@ def _command_to_check(workflow_id: str) -> OurCommand:
     return about_run("status", workflow_id)
 
 
-async def retry_during_outage(
+async def retry_during_outage[T](
     run: WorkflowHandle[Any, Any],
     call: Callable[[], Awaitable[T]],
     report: Callable[[str], None] = print_message,

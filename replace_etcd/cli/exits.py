@@ -3,8 +3,6 @@
 The exit codes are documented in docs/reference/contract.md#outcomes.
 """
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import os

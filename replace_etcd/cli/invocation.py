@@ -4,8 +4,6 @@ Every command in a message is a `Command`. `spelling` renders it with this invoc
 the copied command reaches the same cluster and the same Temporal.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shlex
@@ -141,7 +139,7 @@ def _is_temporal_configured() -> bool:
         return "default" in tomllib.loads(file.read_text("utf-8-sig")).get("profile", {})
     except FileNotFoundError:
         return False
-    except (OSError, ValueError):  # the connection reads the file, too, and reports what is wrong with it
+    except OSError, ValueError:  # the connection reads the file, too, and reports what is wrong with it
         return True
 
 

@@ -9,7 +9,6 @@ from contextlib import AbstractAsyncContextManager, suppress
 from functools import partial
 from importlib.util import find_spec
 from pathlib import Path
-from typing import TypeVar
 
 from rich.progress import BarColumn, DownloadColumn, Progress
 
@@ -23,7 +22,6 @@ from replace_etcd.programs import Program, ProgramUnavailable, fetch, installed,
 from replace_etcd.runtime.waiting import waiting_for
 from replace_etcd.settings import Settings
 
-T = TypeVar("T")
 INSTALL = "install Temporal's CLI (https://docs.temporal.io/cli) so that `temporal` is on the PATH"
 
 
@@ -80,7 +78,7 @@ async def _fetch_with_progress_bar() -> Path:
             return await _in_daemon_thread(download)
 
 
-async def _in_daemon_thread(call: Callable[[], T]) -> T:
+async def _in_daemon_thread[T](call: Callable[[], T]) -> T:
     """Run a blocking call in a daemon thread. With `asyncio.to_thread`, Ctrl-C would wait for the end of the call."""
     result: Future[T] = Future()
     result.set_running_or_notify_cancel()

@@ -117,7 +117,7 @@ def parse_time(text: str) -> datetime:
             return datetime.now(UTC) - ago
         given = datetime.fromisoformat(text.strip())
         return given.astimezone(UTC) if given.tzinfo else given.replace(tzinfo=UTC)
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         raise typer.BadParameter(
             f"{text!r} is neither {EXAMPLES} nor a time such as 2026-01-31T03:00"
         ) from None
@@ -140,7 +140,7 @@ def login_name() -> str | None:
     """The user's login name, or None in a container whose user has no name."""
     try:
         return getpass.getuser()
-    except (KeyError, OSError):
+    except KeyError, OSError:
         return None
 
 

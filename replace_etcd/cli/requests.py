@@ -8,7 +8,7 @@ import json
 from collections.abc import Mapping
 from dataclasses import asdict
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from pydantic import BaseModel, ValidationError
 
@@ -20,7 +20,6 @@ from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.runs.web_ui import invalid_input
 from replace_etcd.runtime.text_file import read_text
 
-M = TypeVar("M", bound=BaseModel)
 SINGLE_MEMBER_OPTIONS = {
     "user_cluster": "--user-cluster",
     "stateful_set": "--stateful-set",
@@ -30,7 +29,7 @@ SINGLE_MEMBER_OPTIONS = {
 }
 
 
-def validated(model: type[M], fields: Mapping[str, object]) -> M:
+def validated[M: BaseModel](model: type[M], fields: Mapping[str, object]) -> M:
     """Build the model from the fields, or raise a `CliError` that names the invalid fields."""
     try:
         return model.model_validate(dict(fields))
@@ -38,7 +37,7 @@ def validated(model: type[M], fields: Mapping[str, object]) -> M:
         raise CliError(invalid_input(error, model)) from None
 
 
-def validated_options(model: type[M], options: Mapping[str, object]) -> M:
+def validated_options[M: BaseModel](model: type[M], options: Mapping[str, object]) -> M:
     """Build a model whose fields are named like options, or raise a `CliError` that names the first invalid option."""
     try:
         return model.model_validate(options)

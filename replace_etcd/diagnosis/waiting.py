@@ -273,7 +273,7 @@ def with_diagnosis(
             if await reached(progress):
                 return True
             seen = progress.last_report
-        except (RecordGone, PodRefused):
+        except RecordGone, PodRefused:
             raise
         except TRANSIENT_ERRORS as error:
             seen = error.failure

@@ -8,7 +8,7 @@ from typing import Any, NoReturn, cast
 from replace_etcd.kubernetes.cluster import CONFIG_MAP, JOB, POD, AdminCluster, Eviction, Kind, Patch
 from replace_etcd.kubernetes.drill_pod import JOB_NAME, LEASE_SECONDS, drill_pod, job_for, owned_by
 from replace_etcd.kubernetes.edits.patches import replaced, tested
-from replace_etcd.kubernetes.objects import Object, Pod, R, Resource
+from replace_etcd.kubernetes.objects import Object, Pod, Resource
 from replace_etcd.models import kinds
 from replace_etcd.models.errors import Conflict, Forbidden, Invalid, NotTried, NotYet, PreconditionFailed
 from replace_etcd.models.remedy import Remedy
@@ -53,7 +53,7 @@ class DrillCluster:
         """Whether a quota may still count a Pod of this drill. Any other room that appears is a member's."""
         return bool(self._pods)
 
-    async def create(
+    async def create[R: Resource](
         self,
         kind: Kind[R],
         manifest: Object | Resource,
@@ -74,11 +74,13 @@ class DrillCluster:
         self._pods.add(created.uid)
         return created
 
-    async def replace(self, kind: Kind[R], manifest: Object | Resource) -> R:
+    async def replace[R: Resource](self, kind: Kind[R], manifest: Object | Resource) -> R:
         """Only try the change."""
         return await self._cluster.replace(kind, manifest, dry_run=True)
 
-    async def patch(self, kind: Kind[R], name: str, namespace: str | None, operations: Patch) -> R:
+    async def patch[R: Resource](
+        self, kind: Kind[R], name: str, namespace: str | None, operations: Patch
+    ) -> R:
         """Only try the change."""
         return await self._cluster.patch(kind, name, namespace, operations, dry_run=True)
 
@@ -90,7 +92,8 @@ class DrillCluster:
 
     async def evict(self, namespace: str, pod: str, **options: Any) -> Eviction:
         """Only try the eviction."""
-        return await self._cluster.evict(namespace, pod, **options | {"dry_run": True})
+        options["dry_run"] = True
+        return await self._cluster.evict(namespace, pod, **options)
 
     async def _owner(self, pod: Pod) -> Resource:
         if self._job is None:

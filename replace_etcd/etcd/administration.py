@@ -1,6 +1,6 @@
 """Sends a command that changes etcd from a member's own pod, and as root only if etcd denies it there."""
 
-from typing import TypeVar, cast
+from typing import cast
 
 from replace_etcd.etcd.client import EtcdClient
 from replace_etcd.etcd.command_results import denial_in
@@ -8,10 +8,8 @@ from replace_etcd.kubernetes.cluster import CommandResult
 from replace_etcd.kubernetes.edits.patches import ChangePermit
 from replace_etcd.models.recovery import Target
 
-AnyTarget = TypeVar("AnyTarget", bound=Target)
 
-
-def as_pods(target: AnyTarget) -> AnyTarget:
+def as_pods[AnyTarget: Target](target: AnyTarget) -> AnyTarget:
     """Return the target without root's Secret, so that `etcdctl` runs in a member's own pod."""
     return cast("AnyTarget", target.model_copy(update={"client_secret": "", "client_password_key": ""}))
 

@@ -273,7 +273,7 @@ class EtcdClient:
         async with self._turn(place, pod):
             return await self.run(place, pod, question, seconds=seconds)
 
-    async def prefetch(self, place: Place, questions: Mapping[str, Sequence[list[str]]]) -> "EtcdClient":
+    async def prefetch(self, place: Place, questions: Mapping[str, Sequence[list[str]]]) -> EtcdClient:
         """Prefetch the given queries with one exec for each pod; return a client with these and the earlier results.
 
         Queries that need the client Pod are not prefetched, and nothing is if the image has no shell. The returned
@@ -285,7 +285,7 @@ class EtcdClient:
 
     async def prefetch_through(
         self, target: ReplacementTarget, pod: str, question: list[str], *, own: list[str] | None = None
-    ) -> "EtcdClient":
+    ) -> EtcdClient:
         """Prefetch the status or the member list from a pod's member and from all survivors, with one exec in that pod.
 
         Returns a client with the results. It queries a member in the member's own pod if the member did not answer
@@ -348,7 +348,7 @@ class EtcdClient:
                     in_one_command(commands),
                     seconds=seconds + EXEC_MARGIN_SECONDS,
                 )
-        except (ConnectionLost, NotSent):
+        except ConnectionLost, NotSent:
             raise
         except NotStarted:  # the separate commands will report the cause
             return []

@@ -10,11 +10,9 @@ import re
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from enum import StrEnum
-from typing import Generic, TypeVar
 
 from replace_etcd.models.errors import ClusterError, CommandFailed, NotStarted, ReplacementError
 
-T = TypeVar("T")
 LONGEST = 500
 HARMLESS = "unrecognized environment variable"
 """etcdctl 3.6 warns of ETCDCTL_API, which many charts set, and goes on."""
@@ -47,7 +45,7 @@ class OutcomeKind(StrEnum):
 
 
 @dataclass(frozen=True)
-class CommandOutcome(Generic[T]):
+class CommandOutcome[T]:
     """The outcome of one command: its value, or the error with the tool's own words."""
 
     value: T | None = None
@@ -94,7 +92,7 @@ def kind_of(error: ReplacementError) -> OutcomeKind:
     return OutcomeKind.FAILED if refused else OutcomeKind.UNKNOWN
 
 
-async def answer_of(ask: Callable[[], Awaitable[T]], *, tries: int = 1) -> CommandOutcome[T]:
+async def answer_of[T](ask: Callable[[], Awaitable[T]], *, tries: int = 1) -> CommandOutcome[T]:
     """Await `ask()`, and return its value or its error. Connection errors are retried, for at most `tries` calls."""
     while True:
         tries -= 1

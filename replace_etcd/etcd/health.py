@@ -9,7 +9,6 @@ from collections import defaultdict
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import TypeVar
 
 from replace_etcd.etcd.client import EtcdClient, Place
 from replace_etcd.etcd.command_results import CommandOutcome, answer_of
@@ -21,7 +20,6 @@ from replace_etcd.runtime.gather import gather
 
 CLOSE_RAFT_INDEXES = 5000
 """How many raft entries a survivor may lag behind: etcd keeps that many entries for slow followers."""
-T = TypeVar("T")
 
 
 @dataclass(frozen=True)
@@ -138,7 +136,7 @@ async def read_health(
     etcd = await etcd.prefetch(place, questions)
     unanswered: list[str] = []
 
-    async def answer(ask: Callable[[], Awaitable[T]]) -> T | None:
+    async def answer[T](ask: Callable[[], Awaitable[T]]) -> T | None:
         answered = await answer_of(ask)
         if answered.error is not None:
             unanswered.append(answered.words)

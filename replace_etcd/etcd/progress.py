@@ -85,7 +85,7 @@ async def wait_until(reached: Reached, what: str, *, tools: Toolbox, seconds: fl
                 if await reached(progress):
                     return
             why = progress.last_report
-        except (RecordGone, PodRefused):  # without its record, this attempt may no longer act
+        except RecordGone, PodRefused:  # without its record, this attempt may no longer act
             raise
         except TRANSIENT_ERRORS as error:
             why = error.failure

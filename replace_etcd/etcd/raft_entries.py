@@ -14,12 +14,12 @@ class Entries:
     """The name of the data that the log belongs to."""
     first: int
     files: Sequence[str] = ()
-    terms: "array[int]" = field(default_factory=lambda: array("Q"))
-    digests: "array[int]" = field(default_factory=lambda: array("L"))
+    terms: array[int] = field(default_factory=lambda: array("Q"))
+    digests: array[int] = field(default_factory=lambda: array("L"))
     """The checksum of each entry's request, which has a unique ID; 0 without a request."""
-    places: "array[int]" = field(default_factory=lambda: array("Q"))
+    places: array[int] = field(default_factory=lambda: array("Q"))
     """The number of each entry's file in the upper half, and its offset in the lower half."""
-    writes: "array[int]" = field(default_factory=lambda: array("Q"))
+    writes: array[int] = field(default_factory=lambda: array("Q"))
     """The indexes of the entries that may change keys, leases or users."""
     committed: int = 0
     """The last of these entries that is known to be committed. A later leader may have overwritten those after it."""
@@ -55,7 +55,7 @@ class Entries:
         del self.writes[bisect_right(self.writes, index) :]
         self.committed = min(self.committed, index)
 
-    def agrees_with(self, other: "Entries") -> bool | None:
+    def agrees_with(self, other: Entries) -> bool | None:
         """Whether both are parts of one Raft log; None if no entry that both have can tell.
 
         Logs with the same entry at an index agree up to there. The entries of term 1 follow from the flags, and a

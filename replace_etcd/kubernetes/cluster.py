@@ -8,7 +8,7 @@ import math
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from dataclasses import dataclass, field
 from datetime import datetime
-from typing import Any, Generic, Protocol, TypeVar, cast
+from typing import Any, Protocol, cast
 
 from replace_etcd.kubernetes.objects import (
     Claim,
@@ -21,7 +21,6 @@ from replace_etcd.kubernetes.objects import (
     Object,
     PersistentVolume,
     Pod,
-    R,
     Resource,
     ResourceRule,
     Secret,
@@ -35,14 +34,13 @@ from replace_etcd.kubernetes.objects import (
 FIELD_MANAGER = "replace-etcd"  # the manager of our changes in metadata.managedFields
 CUT_OFF = -1
 Patch = list[dict[str, Any]]
-Condition = Callable[[R | None], bool]
+type Condition[R: Resource] = Callable[[R | None], bool]
 Source = AsyncIterator[bytes]
 Sink = Callable[[bytes], Awaitable[None]]
-R_co = TypeVar("R_co", bound=Resource, covariant=True)
 
 
 @dataclass(frozen=True)
-class Kind(Generic[R_co]):
+class Kind[R: Resource]:
     """A resource type of the Kubernetes API: its group and version, its plural name and its kind."""
 
     api_version: str
@@ -51,7 +49,7 @@ class Kind(Generic[R_co]):
     namespaced: bool = True
     is_only_metadata: bool = False
     """Whether the client asks the API server for an object's metadata alone."""
-    view: type[R_co] = field(default=cast(Any, Resource), compare=False, repr=False)
+    view: type[R] = field(default=cast(Any, Resource), compare=False, repr=False)
     """The class in which the client returns objects of this kind."""
 
     @property
@@ -140,10 +138,10 @@ class AdminCluster(Protocol):
     respond. A read is repeated a few times after a server error or a broken connection; only a silence times it out.
     """
 
-    async def get(self, kind: Kind[R], name: str, namespace: str | None = None) -> R | None:
+    async def get[R: Resource](self, kind: Kind[R], name: str, namespace: str | None = None) -> R | None:
         """Read one object; return None if it does not exist (404)."""
 
-    async def find(
+    async def find[R: Resource](
         self,
         kind: Kind[R],
         namespace: str | None = None,
@@ -154,12 +152,12 @@ class AdminCluster(Protocol):
     ) -> list[R]:
         """List the objects that a field selector and a label selector select, in pages; or only the first `at_most`."""
 
-    def pages(
+    def pages[R: Resource](
         self, kind: Kind[R], namespace: str | None = None, *, labels: str | None = None
     ) -> AsyncIterator[list[R]]:
         """List a large collection page by page, so that neither the API server nor the worker holds all of it."""
 
-    async def create(
+    async def create[R: Resource](
         self,
         kind: Kind[R],
         manifest: Object | Resource,
@@ -169,10 +167,12 @@ class AdminCluster(Protocol):
     ) -> R:
         """Create an object, or only test its admission with `dry_run`; raise `Conflict` if the name is taken."""
 
-    async def replace(self, kind: Kind[R], manifest: Object | Resource, *, dry_run: bool = False) -> R:
+    async def replace[R: Resource](
+        self, kind: Kind[R], manifest: Object | Resource, *, dry_run: bool = False
+    ) -> R:
         """Overwrite a whole object; raise `Conflict` if the manifest's resourceVersion is out of date."""
 
-    async def patch(
+    async def patch[R: Resource](
         self, kind: Kind[R], name: str, namespace: str | None, operations: Patch, *, dry_run: bool = False
     ) -> R:
         """Apply a JSON patch; raise `Invalid` if one of its `test` operations fails."""
@@ -195,7 +195,7 @@ class AdminCluster(Protocol):
     ) -> Eviction:
         """Request the eviction of the pod with this UID."""
 
-    async def wait_for(
+    async def wait_for[R: Resource](
         self,
         kind: Kind[R],
         name: str,

@@ -2,13 +2,13 @@
 
 from replace_etcd.kubernetes.at_gate import is_at_gate
 from replace_etcd.kubernetes.cluster import STATEFUL_SET, Condition, Kind, gone
-from replace_etcd.kubernetes.objects import Pod, R, Resource, StatefulSet
+from replace_etcd.kubernetes.objects import Pod, Resource, StatefulSet
 from replace_etcd.models.errors import NotYet
 from replace_etcd.steps.step import reporting
 from replace_etcd.steps.toolbox import Toolbox
 
 
-async def wait_for(
+async def wait_for[R: Resource](
     tools: Toolbox,
     place: tuple[Kind[R], str, str | None],
     condition: Condition[R],
@@ -33,7 +33,7 @@ async def wait_for(
             raise NotYet(f"waited {seconds:.0f} s until {until}", said=why, findings=findings) from error
 
 
-async def until_gone(
+async def until_gone[R: Resource](
     tools: Toolbox, kind: Kind[R], name: str, namespace: str, uid: str, *, seconds: float
 ) -> R | None:
     """Wait until the object with this UID is gone, and return its successor if there is one."""

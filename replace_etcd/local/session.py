@@ -152,7 +152,7 @@ def _owner() -> str:
     """`USER@HOST`, by which the record tells other people whose replacement it is."""
     try:
         user = getpass.getuser()
-    except (KeyError, OSError):
+    except KeyError, OSError:
         user = f"uid {os.getuid()}"
     return f"{user}@{os.uname().nodename}"
 

@@ -138,7 +138,7 @@ async def _successor(
         return pod
     try:
         return await next_pod(tools, stateful_set, replica)
-    except (Forbidden, PreconditionFailed):  # the older revision of a partition cannot be read
+    except Forbidden, PreconditionFailed:  # the older revision of a partition cannot be read
         return pod
 
 
@@ -149,7 +149,9 @@ async def _try_creation(
     leaving = [*passing, *(pod for seen in successions for pod in seen.leaving)]
     answers = await gather(*(try_own_pod(tools, seen, leaving) for seen in successions))
     admitted = [pod for pod, _ in answers]
-    failure = _of_pods(successions, map(own_pod.why_not_created, successions, [said for _, said in answers]))
+    failure = _of_pods(
+        successions, map(own_pod.why_not_created, successions, [said for _, said in answers], strict=True)
+    )
     if failure or len(admitted) < 2:
         return admitted, failure
     quotas = await read_quotas(tools, successions[0].target.user_cluster)
@@ -175,7 +177,7 @@ async def _why_not_placed(
         return _of_pods(wider, own_pod.why_not_scheduled(wider, admitted))
     pairs = zip(successions, admitted, strict=True)
     verdicts = await gather(*(try_scheduler(tools, seen, pod) for seen, pod in pairs))
-    return _of_pods(successions, map(own_pod.why_trial_not_scheduled, successions, verdicts))
+    return _of_pods(successions, map(own_pod.why_trial_not_scheduled, successions, verdicts, strict=True))
 
 
 async def _why_containers_fail(tools: Toolbox, successions: Sequence[Succession]) -> Failure | None:

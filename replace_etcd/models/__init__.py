@@ -11,7 +11,6 @@ from pydantic import BaseModel, ConfigDict, Field
 
 BUILT_AT_ONCE = ConfigDict(defer_build=False)
 """For the parameters of routes: FastAPI suppresses a spurious warning only while it declares a route."""
-Model = TypeVar("Model", bound=BaseModel)
 T = TypeVar("T")
 
 
@@ -24,7 +23,7 @@ IfSet = Annotated[T, Field(exclude_if=is_empty)]
 """A field that is omitted from the JSON while empty, to keep step inputs small. Never add this to a released field."""
 
 
-def changed(model: Model, /, **fields: object) -> Model:
+def changed[Model: BaseModel](model: Model, /, **fields: object) -> Model:
     """Return a copy with other values for these fields. mypy checks each name and type (scripts/mypy_changed.py)."""
     return model.model_copy(update=fields)
 

@@ -1,7 +1,5 @@
 """The commands of a remedy, as values. Each renders itself as one line for a POSIX shell, in a given `Spelling`."""
 
-from __future__ import annotations
-
 import json
 import shlex
 from collections.abc import Mapping, Sequence

@@ -75,7 +75,7 @@ class Cause(StrEnum):
         """The number of container restarts after which a new member with this cause is not expected to start."""
         return _KINDS[self].restarts
 
-    def has(self, trait: "Trait") -> bool:
+    def has(self, trait: Trait) -> bool:
         """Whether the cause has this trait, or one of these traits."""
         return bool(_KINDS[self].traits & trait)
 
@@ -290,7 +290,7 @@ class EtcdDiagnosis(Message):
         """`paragraphs` as plain lines, for an output that does not indent."""
         return [line for each in self.paragraphs for line in (each.text, *each.evidence)]
 
-    def with_summary(self, summary: str, **fields: object) -> "EtcdDiagnosis":
+    def with_summary(self, summary: str, **fields: object) -> EtcdDiagnosis:
         """Return the diagnosis with another text in place of all its statements."""
         return self.model_copy(
             update={

@@ -75,7 +75,7 @@ class FailedReplicasRequest(WithPdbMode):
         """Where failed replicas are searched for, as a phrase for messages."""
         return f"on {self.node}" if self.node else "in the cluster"
 
-    def replacement_of(self, replica: "FailedReplica") -> ReplacementRequest:
+    def replacement_of(self, replica: FailedReplica) -> ReplacementRequest:
         """Return the request for the replacement of one failed replica."""
         fleet_only = {"node", "at_once", "max_incomplete", "max_refused", "dry_run"}
         per_replica = {

@@ -1,7 +1,5 @@
 """A failure as a value, from the code that raises it to the medium that shows it."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Annotated
 

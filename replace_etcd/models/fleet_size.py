@@ -5,7 +5,6 @@ the texts only as far as it has to (`fitted`).
 """
 
 from collections.abc import Callable, Sequence
-from typing import TypeVar
 
 from pydantic_core import to_json
 
@@ -20,7 +19,6 @@ ROOM_FOR_REPLICAS, ROOM_FOR_STEPS = 1_750_000, 190_000
 SHORTEST_REASON, SHORTEST_NAME = 10, 63
 """No reason, and no name of a claim or a volume, is cut to fewer characters than this."""
 LONGEST_POD, LONGEST_NODE = 63, 253
-T = TypeVar("T")
 
 
 def size_of(value: object) -> int:
@@ -53,7 +51,7 @@ def room_for(row: FailedReplica, workflow_id: str, *, new_volume: bool) -> int:
     return size_of(row.model_copy(update=grown)) + len(",")
 
 
-def fitted(rows: Sequence[FailedReplica], build: Callable[[list[FailedReplica]], T]) -> T:
+def fitted[T](rows: Sequence[FailedReplica], build: Callable[[list[FailedReplica]], T]) -> T:
     """Build a payload from the replicas, with their texts cut as far as the limit requires."""
     payload = build(list(rows))
     for length in (LONGEST_REASON // 2, LONGEST_REASON // 6, SHORTEST_REASON):

@@ -15,7 +15,7 @@ class VolumeDemand(Message):
     volumes: list[str]
     replicas: int = 1
 
-    def competes_with(self, other: "VolumeDemand") -> bool:
+    def competes_with(self, other: VolumeDemand) -> bool:
         """Whether both can take the same volume."""
         return not set(self.volumes).isdisjoint(other.volumes)
 

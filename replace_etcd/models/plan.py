@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 from datetime import datetime
 from enum import StrEnum
-from typing import Annotated, Any, Generic, NamedTuple, Self, TypeVar
+from typing import Annotated, Any, NamedTuple, Self
 
 from pydantic import BeforeValidator, Field, computed_field, model_validator
 from pydantic.json_schema import SkipJsonSchema
@@ -33,7 +33,6 @@ TEMPLATE_CHANGE = "change of the pod template"
 """The name of a check. If it passes with a remedy, a rollout during the run would restart the survivors."""
 Evidence = str | list[str]
 """One statement, or several. An empty statement is left out."""
-T = TypeVar("T")
 
 
 class Verdict(StrEnum):
@@ -54,7 +53,7 @@ class Impact(StrEnum):
     SWITCHES_DATA = "switches data"
     RESTORES = "restores"
 
-    def concerns(self, *checks: "Check") -> list["Check"]:
+    def concerns(self, *checks: Check) -> list[Check]:
         """Return the checks, each marked as applying only to procedures with this impact."""
         return [each.model_copy(update={"impact": self.value}) for each in checks]
 
@@ -151,7 +150,7 @@ class Check(Message):
         return cls.ok(name, evidence) if holds else cls.refuse(name, evidence, remedy)
 
 
-class Judged(NamedTuple, Generic[T]):
+class Judged[T](NamedTuple):
     """A value that a check has established, and the verdicts about that value."""
 
     value: T

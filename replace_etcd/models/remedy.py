@@ -132,7 +132,7 @@ class Remedy(Message):
         """Return the remedy with its last step: a new run, or the retry of the run that is held."""
         return self.then(START_AGAIN, while_held=RESOLVE_RETRY)
 
-    def followed_by(self, *others: "Remedy") -> Self:
+    def followed_by(self, *others: Remedy) -> Self:
         """Return one remedy with the reasons and the steps of all, in their order and without duplicates."""
         every = [self.advice, *(each.advice for each in others)]
         return self._with(

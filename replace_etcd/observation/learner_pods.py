@@ -37,5 +37,5 @@ async def _has_recovery(tools: Toolbox, observed: Observation) -> bool:
     record = await if_permitted(tools.cluster.get(CONFIG_MAP, name, observed.namespace))
     try:
         return record is not None and record_from(record.data).phase is not Phase.EXAMINING
-    except (KeyError, ValueError, UnknownRecord):  # the plan reports a record that cannot be read
+    except KeyError, ValueError, UnknownRecord:  # the plan reports a record that cannot be read
         return True

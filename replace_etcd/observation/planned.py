@@ -1,12 +1,19 @@
 """Observes again, just before a change, the objects that a plan names. All reads run concurrently."""
 
 from dataclasses import dataclass, field
-from typing import TypeAlias
 
 from replace_etcd.kubernetes.cluster import CLAIM, NODE, PDB, VOLUME, Kind
 from replace_etcd.kubernetes.edits.stateful_set import read_stateful_set
 from replace_etcd.kubernetes.fleet_stop import stop_reason
-from replace_etcd.kubernetes.objects import Claim, DisruptionBudget, Node, NotFound, PersistentVolume, Pod, R
+from replace_etcd.kubernetes.objects import (
+    Claim,
+    DisruptionBudget,
+    Node,
+    NotFound,
+    PersistentVolume,
+    Pod,
+    Resource,
+)
 from replace_etcd.kubernetes.shapes.config_maps import spec_as_started
 from replace_etcd.kubernetes.shapes.data_directory import locate_data
 from replace_etcd.models.data_volume import ClaimedVolume
@@ -18,7 +25,7 @@ from replace_etcd.observation.value import FailedRead
 from replace_etcd.runtime.gather import gather
 from replace_etcd.steps.toolbox import Toolbox
 
-Fact: TypeAlias = R | FailedRead | None
+type Fact[R: Resource] = R | FailedRead | None
 """None if the object does not exist, or if the target does not depend on the object."""
 
 
@@ -73,7 +80,7 @@ async def with_own_volume(tools: Toolbox, other: ReplacementTarget) -> Replaceme
     return other.model_copy(update=fields)
 
 
-async def _existing(tools: Toolbox, kind: Kind[R], name: str, namespace: str | None = None) -> R:
+async def _existing[R: Resource](tools: Toolbox, kind: Kind[R], name: str, namespace: str | None = None) -> R:
     if (found := await tools.cluster.get(kind, name, namespace)) is None:
         raise NotFound(f"{kind.kind} {name} does not exist")
     return found
@@ -84,7 +91,7 @@ async def observe_planned(
 ) -> PlannedObjects:
     """Return the target's objects."""
 
-    async def get(kind: Kind[R], name: str, namespace: str | None = None) -> Fact[R]:
+    async def get[R: Resource](kind: Kind[R], name: str, namespace: str | None = None) -> Fact[R]:
         return await or_unread(name, tools.cluster.get(kind, name, namespace)) if name else None
 
     async def storage() -> tuple[Fact[Claim], Fact[PersistentVolume], str]:

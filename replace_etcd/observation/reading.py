@@ -4,13 +4,13 @@ from collections.abc import Awaitable
 from typing import Any, cast
 
 from replace_etcd.kubernetes.cluster import NODE, AdminCluster, Kind
-from replace_etcd.kubernetes.objects import R
+from replace_etcd.kubernetes.objects import Resource
 from replace_etcd.models.errors import Forbidden, ReplacementError
-from replace_etcd.observation.value import FailedRead, T
+from replace_etcd.observation.value import FailedRead
 from replace_etcd.runtime.node_list import NodeList
 
 
-async def or_unread(what: str, read: Awaitable[T], *errors: type[Exception]) -> T | FailedRead:
+async def or_unread[T](what: str, read: Awaitable[T], *errors: type[Exception]) -> T | FailedRead:
     """Return the result of the read, or its error if that is one of `errors`; by default, any `ReplacementError`."""
     errors = errors or (ReplacementError,)
     try:
@@ -19,7 +19,7 @@ async def or_unread(what: str, read: Awaitable[T], *errors: type[Exception]) -> 
         return FailedRead(what, str(error), error)
 
 
-async def if_permitted(read: Awaitable[T]) -> T | None:
+async def if_permitted[T](read: Awaitable[T]) -> T | None:
     """Return the result of a read whose permission is optional; None without that permission."""
     try:
         return await read
@@ -41,7 +41,7 @@ class _ReadOnce:
     def __getattr__(self, name: str) -> Any:
         return getattr(self._cluster, name)
 
-    async def find(
+    async def find[R: Resource](
         self,
         kind: Kind[R],
         namespace: str | None = None,

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from enum import StrEnum, auto
 from functools import cached_property
-from typing import Self, TypeVar
+from typing import Self
 
 from replace_etcd.etcd.client_pod import TrialClient
 from replace_etcd.etcd.command_results import CommandOutcome, OutcomeKind
@@ -50,7 +50,6 @@ STATUS = "the status of a member"
 CLOSED_BY_PEER = ("EOF", "connection reset by peer", "broken pipe")
 """What a member logs if a peer accepts its connection, and then rejects its certificate."""
 _LOOKED_UP = re.compile(r"dial tcp: lookup ([\w-]+)\.")
-T = TypeVar("T")
 
 
 @dataclass(frozen=True)
@@ -72,7 +71,7 @@ class FailedRead(Unread):
     error: Exception
 
 
-def known(fact: T | FailedRead) -> T:
+def known[T](fact: T | FailedRead) -> T:
     """Return the fact, or raise the error of its read. So a read fails only the check that needs its result."""
     if isinstance(fact, FailedRead):
         raise fact.error

@@ -63,7 +63,7 @@ class Departure:
 class NewMemberStart:
     """How the new member starts, once the scripts of the image are known."""
 
-    procedure: "PlannedProcedure"
+    procedure: PlannedProcedure
     corrections: dict[str, str] = field(default_factory=dict)
     """By the name of a check, evidence that replaces what the check concluded from the template alone."""
     has_start_scripts: bool = False

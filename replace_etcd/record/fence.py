@@ -402,7 +402,7 @@ async def fenced(
         yield attempt
         if writes_phase:
             await attempt.take_if_deferred()
-    except (asyncio.CancelledError, OutcomeUnknown, Unreachable, TimeoutError):
+    except asyncio.CancelledError, OutcomeUnknown, Unreachable, TimeoutError:
         # After these errors, a change that was sent may still take effect.
         if attempt.nothing_under_way:
             await attempt.end()

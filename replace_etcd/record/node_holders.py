@@ -96,7 +96,7 @@ async def examine_holder(tools: Toolbox, node: Node, user_cluster: str) -> Holde
         return Holder(user_cluster, *await _state_of(tools, node, user_cluster))
     except (Forbidden, UnknownRecord) as error:
         return Holder(user_cluster, HolderState.UNKNOWN, f"its state cannot be read: {error}")
-    except (ValueError, KeyError):
+    except ValueError, KeyError:
         return Holder(user_cluster, HolderState.UNKNOWN, "its record, or the node's annotation, is malformed")
 
 

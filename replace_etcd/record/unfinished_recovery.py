@@ -48,7 +48,7 @@ async def unfinished_recovery(tools: Toolbox, stateful_set: StatefulSet) -> Unfi
         record = await read_record(tools, namespace, record_name)
     except UnknownRecord as error:
         return of_unknown_record(error)
-    except (Forbidden, KeyError, ValueError):  # the annotation still shows the recovery
+    except Forbidden, KeyError, ValueError:  # the annotation still shows the recovery
         record = None
     if record and record.recovery and record.recovery.stateful_set == name and record.furthest in STATES:
         holder = f" of {record.held_by}" if record.held_by else ""

@@ -189,7 +189,7 @@ async def keep_stateful_set_edited(
             continue  # nobody reverted it during this watch
         except RecordGone:
             raise
-        except (LockLost, PreconditionFailed):
+        except LockLost, PreconditionFailed:
             return
         except (ClusterError, Unreachable) as error:
             report_progress(error.failure.prefixed("the edit of the StatefulSet cannot be watched"))

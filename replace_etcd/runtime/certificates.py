@@ -37,7 +37,7 @@ def authority_valid_since(pem: str) -> datetime | None:
 def _has_issued(issuer: x509.Certificate, certificate: x509.Certificate) -> bool:
     try:
         certificate.verify_directly_issued_by(issuer)
-    except (InvalidSignature, TypeError, ValueError):
+    except InvalidSignature, TypeError, ValueError:
         return False
     return True
 
@@ -53,7 +53,7 @@ def names_in(pem: str) -> list[str]:
     try:
         extensions = x509.load_pem_x509_certificates(pem.encode())[0].extensions
         names = extensions.get_extension_for_class(x509.SubjectAlternativeName).value
-    except (ValueError, x509.ExtensionNotFound):
+    except ValueError, x509.ExtensionNotFound:
         return []
     return [*names.get_values_for_type(x509.DNSName), *map(str, names.get_values_for_type(x509.IPAddress))]
 

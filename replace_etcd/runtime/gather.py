@@ -5,24 +5,21 @@ Otherwise a failed step would keep querying etcd or evicting pods while its next
 
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine
-from typing import Any, TypeVar, overload
+from typing import Any, overload
 
-A = TypeVar("A")
-B = TypeVar("B")
-C = TypeVar("C")
-Work = Coroutine[Any, Any, A]
+type Work[A] = Coroutine[Any, Any, A]
 
 
 @overload
-async def gather(first: Work[A], second: Work[B], /) -> tuple[A, B]: ...
+async def gather[A, B](first: Work[A], second: Work[B], /) -> tuple[A, B]: ...
 
 
 @overload
-async def gather(first: Work[A], second: Work[B], third: Work[C], /) -> tuple[A, B, C]: ...
+async def gather[A, B, C](first: Work[A], second: Work[B], third: Work[C], /) -> tuple[A, B, C]: ...
 
 
 @overload
-async def gather(*works: Work[A]) -> tuple[A, ...]: ...
+async def gather[A](*works: Work[A]) -> tuple[A, ...]: ...
 
 
 async def gather(*works: Work[Any]) -> tuple[Any, ...]:
@@ -48,7 +45,7 @@ async def first_of(*works: Awaitable[Any]) -> Any:
     return next(task for task in tasks if task in done).result()
 
 
-async def uninterrupted(work: Work[A]) -> A:
+async def uninterrupted[A](work: Work[A]) -> A:
     """Run `work` to its end, and raise a cancellation only then."""
     task = asyncio.create_task(work)
     try:
@@ -58,7 +55,7 @@ async def uninterrupted(work: Work[A]) -> A:
         raise
 
 
-async def after_earlier(running: dict[B, asyncio.Task[A]], key: B, work: Callable[[], Work[A]]) -> A:
+async def after_earlier[B, A](running: dict[B, asyncio.Task[A]], key: B, work: Callable[[], Work[A]]) -> A:
     """Run `work` once earlier work with the same key has ended. Cancelling the caller does not cancel the work."""
 
     def forget(ended: asyncio.Task[A]) -> None:

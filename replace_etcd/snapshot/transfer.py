@@ -10,7 +10,7 @@ import zlib
 from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine, Iterator
 from contextlib import suppress
-from typing import Any, NoReturn, TypeVar
+from typing import Any, NoReturn
 
 from replace_etcd.kubernetes.cluster import CommandResult, ReadOnly, Sink
 from replace_etcd.models.errors import CommandFailed, OutcomeUnknown, ReplacementError, SnapshotDamaged
@@ -18,7 +18,6 @@ from replace_etcd.models.transfer import TransferProgress
 from replace_etcd.runtime.gather import first_of
 from replace_etcd.steps.step import reporting
 
-T = TypeVar("T")
 Stream = Callable[[list[str], Sink], Awaitable[CommandResult]]
 """Runs a command in the Pod that has the file."""
 Progress = Callable[[], Awaitable[int]]
@@ -140,7 +139,7 @@ async def until_transferred(continue_from: Callable[[int], Awaitable[None]], pro
                 await asyncio.sleep(pause)
 
 
-async def while_it_grows(command: Coroutine[Any, Any, T], size: Progress, meter: Meter) -> T:
+async def while_it_grows[T](command: Coroutine[Any, Any, T], size: Progress, meter: Meter) -> T:
     """Await a command that writes a file in a Pod; `CommandFailed` once that file has stopped growing."""
 
     async def watch() -> NoReturn:

@@ -15,7 +15,7 @@ from contextlib import asynccontextmanager, contextmanager, suppress
 from contextvars import ContextVar
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
-from typing import Any, Literal, ParamSpec, TypeVar
+from typing import Any, Literal
 
 from pydantic import BaseModel
 
@@ -33,8 +33,6 @@ MONTH = timedelta(days=30)
 FIRST, BEFORE_OTHERS, IN_TURN = 1, 2, 3
 """Priorities on a busy worker. Steps come first if they restore something, or if the survivors have no budget."""
 Summary = str | Callable[[Any], str]
-P = ParamSpec("P")
-R = TypeVar("R", bound=StepResult)
 
 
 @dataclass(frozen=True)
@@ -98,7 +96,7 @@ class StepOptions:
         return self.summary(input) if callable(self.summary) else self.summary.format_map(dict(input))
 
 
-def step(
+def step[**P, R: StepResult](
     summary: Summary = "",
     *,
     start_to_close_timeout: Timeout,
@@ -168,7 +166,7 @@ def _must_not_be_from_before_a_reset(arguments: tuple[object, ...]) -> None:
             raise LockLost("the workflow was reset, so this step of the earlier run is not repeated")
 
 
-def _with_times(result: R) -> R:
+def _with_times[R: StepResult](result: R) -> R:
     from temporalio import activity  # noqa: PLC0415
 
     info = activity.info()

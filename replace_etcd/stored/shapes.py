@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from functools import cache
 from types import UnionType
-from typing import Annotated, Any, TypeVar, Union, get_args, get_origin
+from typing import Annotated, Any, Union, get_args, get_origin
 
 from pydantic import BaseModel
 
@@ -12,7 +12,6 @@ from replace_etcd.models.recovery import LostNode, RecoveryTarget
 from replace_etcd.stored import recoveries
 from replace_etcd.stored.twins import without_twins
 
-M = TypeVar("M", bound=BaseModel)
 Upgrade = Callable[[dict[str, Any]], dict[str, Any]]
 """Takes a model's JSON of any release, and returns the present shape. It does not change its argument."""
 
@@ -24,7 +23,7 @@ UPGRADES: list[tuple[type[BaseModel], Upgrade]] = [
 """Each upgrade also applies to the subclasses of its model, and runs before the upgrades of the model's fields."""
 
 
-def read(model: type[M], data: Any) -> M:
+def read[M: BaseModel](model: type[M], data: Any) -> M:
     """Read the JSON that any release has stored for this model."""
     return model.model_validate(upgraded(model, without_twins(data)))
 

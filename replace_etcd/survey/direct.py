@@ -150,7 +150,9 @@ async def _survey(
         f"the diagnosis is incomplete, because {what} could not be read: {why}"
         for what, why in failed.items()
     ]
-    diagnosed = [*map(partial(_diagnosed, comparison=comparison), etcds, kept, cautions, records)]
+    diagnosed = [
+        *map(partial(_diagnosed, comparison=comparison), etcds, kept, cautions, records, strict=True)
+    ]
     if failed.keys() & {POD.plural, CONFIG_MAP.plural}:
         diagnosed = [*map(_without_unchecked_advice, diagnosed)]
     result = Diagnosed(

@@ -9,7 +9,7 @@ from contextlib import contextmanager, nullcontext, suppress
 from typing import Any, cast
 
 from replace_etcd.kubernetes.cluster import STATEFUL_SET, AdminCluster, CommandResult, Kind
-from replace_etcd.kubernetes.objects import R
+from replace_etcd.kubernetes.objects import Resource
 from replace_etcd.models.errors import ClusterError, Forbidden, NotSent, NotStarted, Unreachable
 
 
@@ -31,15 +31,15 @@ class _Forgiving:
     def __getattr__(self, name: str) -> Any:
         return getattr(self._cluster, name)
 
-    async def get(self, kind: Kind[R], *place: Any, **options: Any) -> R | None:
+    async def get[R: Resource](self, kind: Kind[R], *place: Any, **options: Any) -> R | None:
         with nullcontext() if kind.is_only_metadata else self._reading(kind.plural):
             return await self._cluster.get(kind, *place, **options)
 
-    async def find(self, kind: Kind[R], *place: Any, **options: Any) -> list[R]:
+    async def find[R: Resource](self, kind: Kind[R], *place: Any, **options: Any) -> list[R]:
         with self._reading(kind.plural):
             return await self._cluster.find(kind, *place, **options)
 
-    async def pages(self, kind: Kind[R], *place: Any, **options: Any) -> AsyncIterator[list[R]]:
+    async def pages[R: Resource](self, kind: Kind[R], *place: Any, **options: Any) -> AsyncIterator[list[R]]:
         # Without the StatefulSets, there is nothing to continue with.
         with nullcontext() if kind == STATEFUL_SET else self._reading(kind.plural):
             async for page in self._cluster.pages(kind, *place, **options):

@@ -159,7 +159,7 @@ async def request_of(client: Client, run: WorkflowExecution | WorkflowHandle[Any
         if error.status is not RPCStatusCode.NOT_FOUND:
             raise
         return {}
-    except (CannotDecrypt, KeyError, RuntimeError, ValueError):  # the SDK's errors for an unreadable payload
+    except CannotDecrypt, KeyError, RuntimeError, ValueError:  # the SDK's errors for an unreadable payload
         return {}
 
 

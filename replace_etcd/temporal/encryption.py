@@ -56,7 +56,7 @@ class CannotDecrypt(Exception):
     """A payload is damaged, or needs a key that this process does not have; the message says which."""
 
 
-def _cipher(key: bytes) -> "AESGCM":
+def _cipher(key: bytes) -> AESGCM:
     """Imports `cryptography` only for a key, because `replace_etcd.client` has to work without that package."""
     from cryptography.hazmat.primitives.ciphers.aead import AESGCM  # noqa: PLC0415
 
@@ -125,7 +125,7 @@ class Encryption(PayloadCodec):
             )
         try:
             data = _cipher(key).decrypt(payload.data[:NONCE_BYTES], payload.data[NONCE_BYTES:], None)
-        except (InvalidTag, ValueError):
+        except InvalidTag, ValueError:
             raise CannotDecrypt(
                 f"Temporal's data cannot be decrypted with the key {key_id}: it was changed, or another key has the"
                 f" same id; compare the files that {SETTING} names"

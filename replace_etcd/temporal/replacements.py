@@ -339,7 +339,7 @@ async def progress(run: Handle) -> Progress | None:
     """The progress of a run; None if no worker answers."""
     try:
         return Progress.model_validate(await run.query("progress", rpc_timeout=QUERY_TIMEOUT))
-    except (RPCError, WorkflowQueryFailedError):
+    except RPCError, WorkflowQueryFailedError:
         return None
 
 
@@ -411,7 +411,7 @@ async def _heartbeat(described: WorkflowExecutionDescription, details: Payloads)
     """Return the step's last heartbeat; an empty one if it cannot be decoded, as without the key."""
     try:
         return heartbeat_in(await described.data_converter.decode(details.payloads))
-    except (ValueError, RuntimeError):
+    except ValueError, RuntimeError:
         return Heartbeat()
 
 

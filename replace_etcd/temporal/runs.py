@@ -72,7 +72,7 @@ class ReplacementRuns(Protocol):
     async def original_run_id(self, workflow_id: str, run_id: str) -> str:
         """Return the ID that a run had before any upgrade; raises if Temporal does not answer."""
 
-    async def histories_of(self, workflow_id: str, run_ids: Sequence[str]) -> list["WorkflowHistory"]:
+    async def histories_of(self, workflow_id: str, run_ids: Sequence[str]) -> list[WorkflowHistory]:
         """Return the decrypted histories of the runs that Temporal still has; raises if Temporal does not answer."""
 
     async def why_not_continued(self, task_queue: str) -> list[Failure]:

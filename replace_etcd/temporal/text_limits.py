@@ -9,7 +9,7 @@ import re
 from bisect import bisect_right
 from collections.abc import Callable
 from dataclasses import replace
-from typing import Any, TypeVar
+from typing import Any
 
 from temporalio import client, worker, workflow
 
@@ -21,8 +21,6 @@ SUMMARY = 370
 DETAILS = 19_970
 KEYWORD = 160
 """In characters of up to 12 bytes each: Temporal ends a run that sets a search attribute of over 2 KiB of JSON."""
-
-Start = TypeVar("Start", client.StartWorkflowInput, worker.StartChildWorkflowInput)
 
 
 def shorten(text: str, limit: int, render: Callable[[str], str] = str) -> str:
@@ -103,7 +101,9 @@ class _FromWorkflow(worker.WorkflowOutboundInterceptor):
         return await super().start_child_workflow(_shortened(input, self._reserved))
 
 
-def _shortened(start: Start, reserved: int) -> Start:
+def _shortened[Start: (client.StartWorkflowInput, worker.StartChildWorkflowInput)](
+    start: Start, reserved: int
+) -> Start:
     return replace(
         start,
         static_summary=start.static_summary

@@ -4,7 +4,6 @@ import hashlib
 import json
 import secrets
 from datetime import UTC, datetime, timedelta
-from typing import TypeVar
 
 from temporalio.client import Client, WorkflowFailureError
 from temporalio.common import WorkflowIDConflictPolicy
@@ -22,8 +21,6 @@ WORKFLOWS: dict[type[Message], tuple[str, str]] = {
     survey.Survey: (survey.WORKFLOW_TYPE, survey.ID_PREFIX),
 }
 
-M = TypeVar("M", bound=Message)
-
 
 class NoAnswer(Exception):
     """The worker did not answer in time, or its checks failed; the message says what to do."""
@@ -33,7 +30,7 @@ class DefectOfWorker(NoAnswer):
     """A defect of ours has ended the checks, so it is useless to ask again."""
 
 
-async def ask_worker(
+async def ask_worker[M: Message](
     client: Client, task_queue: str, request: Input, result: type[M], summary: str, *, shared_prefix: str = ""
 ) -> M:
     """Run the workflow that gives this type of result; raises `NoAnswer` if it fails or times out.

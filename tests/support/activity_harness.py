@@ -10,7 +10,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from dataclasses import replace
 from datetime import UTC, datetime
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 import pytest
 from pydantic import BaseModel
@@ -45,8 +45,6 @@ from tests.support.scripted.script import TARGET
 
 __all__ = ["ActivityHarness", "ScriptedRuns", "client", "control_plane", "now", "pki", "scratch"]
 
-R = TypeVar("R", bound=StepResult)
-Input = TypeVar("Input", bound=BaseModel)
 IDENTITY = TemporalIdentity("temporal-1", "default")
 SETTINGS = Settings(failure_probe_seconds=0)
 
@@ -118,13 +116,15 @@ class ActivityHarness:
         self.generation = 0
 
     @classmethod
-    def in_lab(cls, backend: LabBackend) -> "ActivityHarness":
+    def in_lab(cls, backend: LabBackend) -> ActivityHarness:
         """Return a harness for the user cluster of a running lab."""
         harness = cls(backend.cluster)
         harness.lab, harness.kube = backend.lab, backend.kube
         return harness
 
-    def input(self, kind: type[Input], phase: Phase = Phase.PROTECTING, **fields: Any) -> Input:
+    def input[Input: BaseModel](
+        self, kind: type[Input], phase: Phase = Phase.PROTECTING, **fields: Any
+    ) -> Input:
         """Return the next step input of the run that holds the record."""
         self.generation += 1
         return kind(target=self.target, fence=self.fence(self.generation, phase), **fields)
@@ -140,7 +140,9 @@ class ActivityHarness:
         )
         return fence.model_copy(update=changes)
 
-    async def run(self, activity: Callable[[Input], Awaitable[R]], input: Input) -> R:
+    async def run[Input: BaseModel, R: StepResult](
+        self, activity: Callable[[Input], Awaitable[R]], input: Input
+    ) -> R:
         """Run one attempt of an activity."""
         done: R = await asyncio.wait_for(ActivityEnvironment().run(activity, input), 60)
         return done

@@ -5,15 +5,13 @@ processes, as they are deployed, so that a test can kill them. Most tests start 
 `product_behind_proxy` or `product_on_model`, and end by checking the lab's report with `replaced`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from temporalio.client import Client, WorkflowFailureError, WorkflowHandle
 from temporalio.contrib.pydantic import pydantic_data_converter
@@ -69,18 +67,13 @@ QUERY_TRIES = 5
 NOT_INHERITED = ("TEMPORAL_", "REPLACE_ETCD_", "KUBE")
 """Prefixes of the environment variables of whoever runs the tests that must not reach the CLI."""
 
-B_co = TypeVar("B_co", bound=Backend, covariant=True)
-B = TypeVar("B", bound=Backend)
-Input = TypeVar("Input", bound=StepInput)
-R = TypeVar("R", bound=StepResult)
-T = TypeVar("T")
 Handle = WorkflowHandle[Any, ReplacementResult]
 
 
-class ProductHarness(Generic[B_co]):
+class ProductHarness[B: Backend]:
     """A Temporal server, a worker and an admin cluster, with methods to start and observe replacements."""
 
-    def __init__(self, backend: B_co, client: Client, temporal: TemporalServer, directory: Path) -> None:
+    def __init__(self, backend: B, client: Client, temporal: TemporalServer, directory: Path) -> None:
         self.backend = backend
         self.kube = backend.kube
         self.client = client
@@ -209,7 +202,7 @@ class ProductHarness(Generic[B_co]):
 
         await until(failed)
 
-    async def input_of(self, handle: Handle, activity: str, kind: type[Input]) -> Input:
+    async def input_of[Input: StepInput](self, handle: Handle, activity: str, kind: type[Input]) -> Input:
         """Return the input with which the workflow first scheduled an activity, from the history."""
         async for event in handle.fetch_history_events():
             scheduled = event.activity_task_scheduled_event_attributes
@@ -218,7 +211,7 @@ class ProductHarness(Generic[B_co]):
                 return kind.model_validate(input)
         raise AssertionError(f"{activity} was never scheduled")
 
-    async def run_stale_attempt(
+    async def run_stale_attempt[Input: StepInput, R: StepResult](
         self, activity: Callable[[Input], Awaitable[R]], input: Input, *, attempt: int = 1
     ) -> R:
         """Run an activity in this process, like a worker that was frozen after it had received the input."""
@@ -315,7 +308,7 @@ async def _progress(handle: Handle) -> Progress:
     return Progress.model_validate(await handle.query("progress"))
 
 
-async def until(condition: Callable[[], Awaitable[T]]) -> T:
+async def until[T](condition: Callable[[], Awaitable[T]]) -> T:
     """Poll until the condition returns a true value, and return that value. Waits as long as a replacement may take."""
     return await waiting.until(condition, WITHIN)
 
@@ -356,7 +349,7 @@ def replaced(result: ReplacementResult, report: LabReport, members: int = 3) -> 
 
 
 @asynccontextmanager
-async def running_product(
+async def running_product[B: Backend](
     backend: AbstractAsyncContextManager[B],
     directory: Path,
     *,

@@ -1,19 +1,15 @@
 """Waiting on conditions with a deadline."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Awaitable, Callable
-from typing import TypeVar
 
 WITHOUT_A_QUORUM = 60.0
 """Even on the slowest machine, writes pause for fewer seconds than this while there is a quorum."""
 SHORTEST_PAUSE, LONGEST_PAUSE = 0.05, 0.5
-T = TypeVar("T")
 
 
-async def until(condition: Callable[[], Awaitable[T]], within: float = 60) -> T:
+async def until[T](condition: Callable[[], Awaitable[T]], within: float = 60) -> T:
     """Poll until the condition returns a true value, and return that value; `TimeoutError` after `within` seconds.
 
     The pauses grow with the wait, because a poll may cost a workflow task, or the start of `etcdctl`.

@@ -3,7 +3,7 @@
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from datetime import timedelta
-from typing import Any, TypeVar
+from typing import Any
 
 from pydantic import BaseModel
 from temporalio import workflow
@@ -24,9 +24,7 @@ MAXIMUM_RETRY_INTERVAL = timedelta(seconds=15)
 EARLY_ATTEMPTS = 6
 """The attempts before the interval has reached its maximum."""
 
-InputT = TypeVar("InputT", bound=BaseModel)
-ResultT = TypeVar("ResultT", bound=StepResult)
-Activity = Callable[[Any, InputT], Awaitable[ResultT]]
+type Activity[InputT: BaseModel, ResultT: StepResult] = Callable[[Any, InputT], Awaitable[ResultT]]
 
 
 @dataclass(frozen=True)
@@ -38,7 +36,9 @@ class Timeouts:
     maximum_attempts: int | None = None
 
 
-def timeouts_of(activity: Activity[InputT, ResultT], limits: Limits | None = None) -> Timeouts:
+def timeouts_of[InputT: BaseModel, ResultT: StepResult](
+    activity: Activity[InputT, ResultT], limits: Limits | None = None
+) -> Timeouts:
     """Return the declared timeouts of a step, for a request with these limits."""
 
     def duration(timeout: Timeout) -> timedelta:
@@ -56,7 +56,7 @@ def timeouts_of(activity: Activity[InputT, ResultT], limits: Limits | None = Non
     )
 
 
-def start(
+def start[InputT: BaseModel, ResultT: StepResult](
     activity: Activity[InputT, ResultT],
     input: InputT,
     summary: str,
@@ -69,7 +69,7 @@ def start(
     return workflow.start_activity_method(activity, input, **config)
 
 
-def config_of(
+def config_of[InputT: BaseModel, ResultT: StepResult](
     activity: Activity[InputT, ResultT],
     summary: str,
     timeouts: Timeouts,

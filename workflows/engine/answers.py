@@ -8,7 +8,7 @@ API has noted in the audit database after the sender signed in.
 """
 
 from collections.abc import Callable, Mapping, Sequence
-from typing import Any, ClassVar, TypeVar
+from typing import Any, ClassVar
 
 from pydantic import BaseModel, ValidationError
 from temporalio import workflow
@@ -26,12 +26,11 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.shown_question import HAS_CHANGED, is_for_another_question
     from replace_etcd.runs.web_ui import invalid_answer, invalid_input
 
-M = TypeVar("M", bound=BaseModel)
 LONGEST_NAME, LONGEST_REJECTION = 80, 1000
 NO_INPUT = 'this run has no input; start it again with etcd\'s namespace, as in {"user_cluster": "NAMESPACE"}'
 
 
-def accept(kind: type[M], submitted: Any) -> M:
+def accept[M: BaseModel](kind: type[M], submitted: Any) -> M:
     """Return the validated input, or raise `InvalidInput` with each invalid field and how to correct it.
 
     If Temporal's SDK decoded invalid input, the first workflow task would fail and be retried forever.

@@ -139,7 +139,7 @@ class AuditTrail:
         """Note a step that has succeeded or failed, with the step's result as evidence."""
         left_out = {*StepResult.model_fields, *StepResult.model_computed_fields, "plan", "before_upgrade"}
         evidence = result.model_dump(mode="json", exclude=left_out) if result else {}
-        data = step.model_dump(mode="json") | {"phase": phase.value, "evidence": evidence}
+        data: dict[str, Any] = step.model_dump(mode="json") | {"phase": phase.value, "evidence": evidence}
         if result and result.acted_as:
             data["acted_as"] = result.acted_as
         self.note(EventKind.STEP, **data)
@@ -158,7 +158,9 @@ class AuditTrail:
 
     def note_answer(self, kind: EventKind, answer: Input, sent_as: str | None = None) -> None:
         """Note an accepted answer. An answer that arrives before the start event is noted right after that event."""
-        data = data_of(answer) | {SENT_AS: current_update_id() if sent_as is None else sent_as}
+        data: dict[str, Any] = data_of(answer) | {
+            SENT_AS: current_update_id() if sent_as is None else sent_as
+        }
         if sent_as is not None and (parent := workflow.info().parent):
             data[IN_PARENT] = parent.workflow_id
         if not self._subject:

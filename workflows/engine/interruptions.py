@@ -7,13 +7,11 @@ as when the etcd is deleted. After a reset of the workflow, every step raises `W
 import asyncio
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from typing import Any, TypeVar
+from typing import Any
 
 from temporalio import workflow
 
 from workflows.engine.errors import Halted, Stopped, WasReset
-
-T = TypeVar("T")
 
 
 class Interruptions:
@@ -30,7 +28,7 @@ class Interruptions:
         self._is_interruptible = False
         self._is_joined = False
 
-    async def wait_for(
+    async def wait_for[T](
         self, running: workflow.ActivityHandle[T], *, is_interruptible: bool, is_joined: bool
     ) -> T:
         """Wait for a step's activity. `is_joined` marks a background step, which a stop may cancel at any time."""

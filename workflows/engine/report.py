@@ -7,7 +7,7 @@ diagnosis.
 
 import asyncio
 from collections.abc import Sequence
-from typing import Any, Generic, NoReturn, TypeVar
+from typing import Any, NoReturn
 
 from temporalio import workflow
 from temporalio.exceptions import ApplicationError
@@ -55,10 +55,9 @@ ERROR_TYPES = {
 CLAIM_SERVICE = (Outcome.RECOVERED, Outcome.ROLLED_BACK, Outcome.CANCELLED)
 """The outcomes which say that etcd serves, or that it serves as it did before the run."""
 BEFORE_ANY_CHANGE = (Phase.PREFLIGHT, Phase.WAITING_FOR_APPROVAL, Phase.EXAMINING)
-RequestT = TypeVar("RequestT", bound=EtcdRequest)
 
 
-class RunReport(Generic[RequestT]):
+class RunReport[RequestT: EtcdRequest]:
     """The externally visible state of one run."""
 
     def __init__(self, steps: StepRunner, questions: Questions, audit: AuditTrail) -> None:

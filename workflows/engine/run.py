@@ -10,17 +10,19 @@ from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import suppress
 from datetime import timedelta
 from types import MappingProxyType
-from typing import Any, ClassVar, Generic, NoReturn, TypeVar, cast
+from typing import Any, ClassVar, Final, NoReturn, cast
 
+from pydantic import BaseModel
 from temporalio import workflow
 from temporalio.exceptions import ApplicationError
 
-from workflows.engine.activities import Activity, InputT, ResultT
+from workflows.engine.activities import Activity
 from workflows.engine.answers import TakesAnswers
 from workflows.engine.audit import AuditTrail
 from workflows.engine.errors import GIVES_UP, StepFailed, WasReset
 from workflows.engine.questions import Questions
-from workflows.engine.report import RequestT, RunReport
+from workflows.engine.report import RunReport
+from workflows.engine.request import EtcdRequest
 from workflows.engine.resets import Resets
 from workflows.engine.steps import Changed, Noted, Planner, StepRunner
 
@@ -35,28 +37,25 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.situation import Situation
     from replace_etcd.models.steps import PreflightResult, StepResult
 
-T = TypeVar("T")
-StepsT = TypeVar("StepsT", bound=StepRunner)
-ReportT_co = TypeVar("ReportT_co", bound=RunReport[Any], covariant=True)
 Work = Callable[[ResetExamined | None], Awaitable[ReplacementResult]]
 """A whole run. After a reset, the argument says what the run's record shows."""
 ComparePlan = Callable[[], Awaitable[None]]
 """Observes and plans again. Raises if the cause is gone, or if the plan would now do something else."""
 
 
-class BaseRun(Planner, Generic[RequestT, StepsT, ReportT_co]):
+class BaseRun[RequestT: EtcdRequest, StepsT: StepRunner, ReportT: RunReport[Any]](Planner):
     """The plan of one run, and the engine that runs its steps."""
 
     def __init__(
         self,
         steps: Callable[[Changed, Noted, Planner], StepsT],
-        report: Callable[[StepsT, Questions, AuditTrail], ReportT_co],
+        report: Callable[[StepsT, Questions, AuditTrail], ReportT],
         compare_plan: ComparePlan,
     ) -> None:
         self.audit: AuditTrail = AuditTrail(self.publish, self._situation, lambda: self.report.plan)
         self.steps = steps(self._show, self.audit.step, self)
         self.questions = Questions(self.steps, self.audit, self._show)
-        self.report: ReportT_co = report(self.steps, self.questions, self.audit)
+        self.report: Final[ReportT] = report(self.steps, self.questions, self.audit)
         self.resets = Resets(self.audit)
         self._compare_plan = compare_plan
         self._is_plan_outdated = False
@@ -72,13 +71,15 @@ class BaseRun(Planner, Generic[RequestT, StepsT, ReportT_co]):
         assert self.report.plan is not None  # noqa: S101 - the plan is the first step
         return self.report.plan
 
-    async def step(self, activity: Activity[InputT, ResultT], summary: str = "", /, **fields: Any) -> ResultT:
+    async def step[InputT: BaseModel, ResultT: StepResult](
+        self, activity: Activity[InputT, ResultT], summary: str = "", /, **fields: Any
+    ) -> ResultT:
         """Run a step with these fields in its input, beside the target and the fence; keep what later steps need."""
         result = await self.steps.run(activity, summary, **fields)
         self._remember(result)
         return result
 
-    async def make_plan(
+    async def make_plan[InputT: BaseModel](
         self, activity: Activity[InputT, PreflightResult], request: InputT, summary: str
     ) -> Plan:
         """Run the step that plans."""
@@ -258,10 +259,10 @@ class RunWorkflow(TakesAnswers):
             await report.end_as_cancelled(f"{ended}, and this run changed nothing")
         report.fail(Outcome.REFUSED, ended, "this run changed nothing")
 
-    async def _conclude_audit_after(self, work: Coroutine[Any, Any, T]) -> T:
+    async def _conclude_audit_after[T](self, work: Coroutine[Any, Any, T]) -> T:
         try:
             result = await work
-        except (ApplicationError, asyncio.CancelledError):
+        except ApplicationError, asyncio.CancelledError:
             await self._conclude_audit()
             raise
         await self._conclude_audit()
@@ -282,7 +283,9 @@ class RunWorkflow(TakesAnswers):
         self._base.publish()
 
 
-async def outlast_cancellation(work: Coroutine[Any, Any, T], handle: Callable[[], None]) -> asyncio.Task[T]:
+async def outlast_cancellation[T](
+    work: Coroutine[Any, Any, T], handle: Callable[[], None]
+) -> asyncio.Task[T]:
     """Finish the work in a task of its own, so that a cancellation is raised here and never in the middle of a step."""
     task = asyncio.create_task(work)
     while not task.done():

@@ -17,16 +17,15 @@ recoveries and the janitor all roll back through `roll_back`.
 from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
 from inspect import unwrap
 from types import CodeType, FunctionType, ModuleType
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from workflows.engine.activities import Activity
 from workflows.engine.steps import StepRunner
 
-StepsT = TypeVar("StepsT", bound=StepRunner)
-Compensation = Callable[[StepsT], Awaitable[None]]
+type Compensation[StepsT: StepRunner] = Callable[[StepsT], Awaitable[None]]
 
 
-class Saga(Generic[StepsT]):
+class Saga[StepsT: StepRunner]:
     """The compensations of one kind of run, each with the steps that it undoes. Filled while the modules load."""
 
     def __init__(self) -> None:
@@ -78,7 +77,7 @@ class Saga(Generic[StepsT]):
         self._is_closed = True
 
 
-async def roll_back(
+async def roll_back[StepsT: StepRunner](
     steps: StepsT, order: Sequence[Compensation[StepsT]], *, also_due: Collection[Compensation[StepsT]] = ()
 ) -> None:
     """Run the compensations that are due, in a procedure's order. `also_due` is for the changes of an earlier run."""

@@ -16,7 +16,7 @@ from temporalio import workflow
 from temporalio.exceptions import ActivityError, ApplicationError, CancelledError
 from temporalio.workflow import ActivityCancellationType
 
-from workflows.engine.activities import Activity, InputT, ResultT, Timeouts, config_of, timeouts_of
+from workflows.engine.activities import Activity, Timeouts, config_of, timeouts_of
 from workflows.engine.errors import StepFailed, Stopped, failure_of
 from workflows.engine.format import mark_task
 from workflows.engine.interruptions import Interruptions
@@ -209,13 +209,15 @@ class StepRunner:
         """Note that every compensation that was due has run."""
         self.to_undo.clear()
 
-    async def run_read_only(
+    async def run_read_only[InputT: BaseModel, ResultT: StepResult](
         self, activity: Activity[InputT, ResultT], question: InputT, summary: str
     ) -> ResultT:
         """Run a step that needs neither a target nor a fence."""
         return await self._run_forward(activity, question, summary)
 
-    async def run(self, activity: Activity[InputT, ResultT], summary: str = "", /, **fields: Any) -> ResultT:
+    async def run[InputT: BaseModel, ResultT: StepResult](
+        self, activity: Activity[InputT, ResultT], summary: str = "", /, **fields: Any
+    ) -> ResultT:
         """Run a step, with `fields` in its input; `summary` replaces the summary that the step declares.
 
         The step's compensations are due before it is scheduled, because a step that fails may have acted. Raises
@@ -228,14 +230,14 @@ class StepRunner:
         await self.planner.confirm_plan()  # the point of no return may come next
         return result
 
-    def start_beside(
+    def start_beside[InputT: BaseModel, ResultT: StepResult](
         self, activity: Activity[InputT, ResultT], input: InputT
     ) -> workflow.ActivityHandle[ResultT]:
         """Start a step that only reads, and that runs beside the following steps until it is joined."""
         summary = options_of(activity).summary_of(input)
         return self._start(activity, input, summary, timeouts_of(activity), FINAL, is_urgent=False)
 
-    async def join(
+    async def join[InputT: BaseModel, ResultT: StepResult](
         self, activity: Activity[InputT, ResultT], input: InputT, started: workflow.ActivityHandle[ResultT]
     ) -> ResultT:
         """Wait for a step that runs beside the others, and list it. A request to stop interrupts it at any point."""
@@ -244,7 +246,7 @@ class StepRunner:
         mark_task()
         return await self._run(activity, input, "", timeouts_of(activity), FINAL, started=started)
 
-    async def run_compensation(
+    async def run_compensation[InputT: BaseModel, ResultT: StepResult](
         self,
         activity: Activity[InputT, ResultT],
         summary: str = "",
@@ -270,7 +272,9 @@ class StepRunner:
         self.is_rollback_incomplete |= isinstance(result, LeftInPlace) and result.is_incomplete
         return result
 
-    async def _run_forward(self, activity: Activity[InputT, ResultT], input: InputT, summary: str) -> ResultT:
+    async def _run_forward[InputT: BaseModel, ResultT: StepResult](
+        self, activity: Activity[InputT, ResultT], input: InputT, summary: str
+    ) -> ResultT:
         self.interruptions.raise_if_stopped()
         is_afterwards = self._point_of_no_return.may_be_applied
         final = self.final_errors_afterwards if is_afterwards else self.final_errors
@@ -278,7 +282,7 @@ class StepRunner:
         self.interruptions.raise_if_stopped()
         return result
 
-    def _input(
+    def _input[InputT: BaseModel, ResultT: StepResult](
         self, activity: Activity[InputT, ResultT], fields: dict[str, Any], phase: Phase | None = None
     ) -> InputT:
         """Build the input of a step, with the target and the next fence."""
@@ -293,7 +297,7 @@ class StepRunner:
         input: Any = options_of(activity).input(fence=fence, **{"target": self.target, **fields})
         return input  # type: ignore[no-any-return]
 
-    async def _run(
+    async def _run[InputT: BaseModel, ResultT: StepResult](
         self,
         activity: Activity[InputT, ResultT],
         input: InputT,
@@ -343,7 +347,7 @@ class StepRunner:
         interruptions.raise_if_reset()
         return result
 
-    def _start(
+    def _start[InputT: BaseModel, ResultT: StepResult](
         self,
         activity: Activity[InputT, ResultT],
         input: InputT,

@@ -6,8 +6,6 @@ A command whose result was lost may still take effect, so it counts as sent unti
 Only this module changes that state. Other modules report events to a `MemberRemoval`, and read its properties.
 """
 
-from __future__ import annotations
-
 from enum import StrEnum
 
 

@@ -10,10 +10,11 @@ from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager, suppress
 from typing import Any
 
+from pydantic import BaseModel
 from temporalio import workflow
 from temporalio.exceptions import ActivityError
 
-from workflows.engine.activities import Activity, InputT, ResultT, timeouts_of
+from workflows.engine.activities import Activity, timeouts_of
 from workflows.engine.errors import StepFailed, Stopped
 from workflows.engine.format import mark_task
 from workflows.engine.saga import Saga
@@ -27,6 +28,7 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.phase import BEFORE_THE_REMOVAL, Phase
     from replace_etcd.models.plan import Backup
     from replace_etcd.models.request import Limits
+    from replace_etcd.models.steps import StepResult
     from replace_etcd.models.target import ReplacementTarget
     from replace_etcd.steps.step import options_of
 
@@ -87,7 +89,7 @@ class Steps(StepRunner):
         repeats_early_phase = phase in BEFORE_THE_REMOVAL and not self.can_roll_back
         super().enter(Phase.CLEANING if repeats_early_phase else phase)
 
-    async def run_point_of_no_return(
+    async def run_point_of_no_return[InputT: BaseModel, ResultT: StepResult](
         self, activity: Activity[InputT, ResultT], summary: str = "", **fields: Any
     ) -> ResultT:
         """Run the removal of the member: no stop interrupts this step, and no compensation undoes it.
@@ -137,7 +139,7 @@ class Steps(StepRunner):
             await watchdog
         del marking  # referenced until here, so that the task is not garbage-collected
 
-    def _start_watchdog(
+    def _start_watchdog[InputT: BaseModel, ResultT: StepResult](
         self, activity: Activity[InputT, ResultT], summary: str = ""
     ) -> tuple[workflow.ActivityHandle[ResultT], asyncio.Task[None]]:
         input = self._input(activity, {})

@@ -15,8 +15,6 @@ It leaves out:
 - the latency of real controllers: an effect follows its cause within a millisecond.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Mapping
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Runs the simulated control plane: one event loop, one TLS server, all controllers."""
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import gc

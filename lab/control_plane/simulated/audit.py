@@ -1,7 +1,5 @@
 """The audit log: one JSON line per request in the audit.k8s.io format, including the body of a write request."""
 
-from __future__ import annotations
-
 import json
 from datetime import datetime
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Times as Kubernetes writes them: whole seconds in UTC; leases and events also with microseconds."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 
 

@@ -3,8 +3,6 @@
 The HTTP side and the controllers share this object. It is the only writer of the store besides `deletion`.
 """
 
-from __future__ import annotations
-
 import copy
 import json
 import secrets

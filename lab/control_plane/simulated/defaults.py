@@ -4,8 +4,6 @@ Only defaults that can affect a replacement are simulated: an omitted update str
 new Node has a taint, volumes are protected by finalizers, and a client cannot set the status at creation.
 """
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Callable
 from typing import Any

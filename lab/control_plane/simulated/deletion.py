@@ -4,8 +4,6 @@ A pod on a node is only marked for deletion; its kubelet stops the processes and
 unscheduled or terminated pod is removed at once. A later deletion can shorten the grace period but not extend it.
 """
 
-from __future__ import annotations
-
 import copy
 from typing import Any
 

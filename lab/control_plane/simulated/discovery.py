@@ -4,8 +4,6 @@ The schema says one thing: that PATCH takes `fieldValidation` and `dryRun`, whic
 applies.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from lab.control_plane.simulated.resources import Catalogue, Resource

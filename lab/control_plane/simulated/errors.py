@@ -3,8 +3,6 @@
 The product decides by code, reason and causes; the messages are the real ones because people read them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

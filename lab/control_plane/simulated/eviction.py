@@ -5,8 +5,6 @@ enough healthy pods, even if no disruption is allowed; a pod that matches two PD
 terminated pod is not protected.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from lab.control_plane.simulated import errors

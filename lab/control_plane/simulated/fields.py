@@ -4,8 +4,6 @@ The schema is read from the models of the official client, which are generated f
 misspelt field would be stored here and vanish on a real API server.
 """
 
-from __future__ import annotations
-
 import importlib
 import re
 from collections.abc import Iterator

@@ -5,8 +5,6 @@ certificate with the account's full name. Anonymous requests are rejected. `syst
 callers have the permissions of the stored Roles, ClusterRoles and bindings, plus the default permissions of all users.
 """
 
-from __future__ import annotations
-
 import ssl
 import time
 from collections.abc import Iterator

@@ -3,8 +3,6 @@
 It simulates etcd's write-ahead log. Nothing is synced to disk: the machine is not expected to fail, only the process.
 """
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """One function for each verb of the API, between the HTTP request and the cluster's rules."""
 
-from __future__ import annotations
-
 import copy
 from typing import Any
 

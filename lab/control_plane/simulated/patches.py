@@ -2,8 +2,6 @@
 apply.
 """
 
-from __future__ import annotations
-
 import copy
 import json
 from typing import Any
@@ -87,7 +85,7 @@ def _json_patch(current: Json, body: bytes) -> Json:
     try:
         operations = json.loads(body)
         result: Json = jsonpatch.apply_patch(copy.deepcopy(current), operations)
-    except (jsonpatch.JsonPatchException, jsonpointer.JsonPointerException, TypeError, KeyError):
+    except jsonpatch.JsonPatchException, jsonpointer.JsonPointerException, TypeError, KeyError:
         raise StatusError(422, "Invalid", REJECTED, {}) from None
     except ValueError as error:
         raise bad_request(f"error decoding patch: {error}") from None

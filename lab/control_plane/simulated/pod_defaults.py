@@ -4,8 +4,6 @@ It matters because a StatefulSet's revisions are distinguished by the content of
 defaults, and because a person who reads an object sees these fields.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 Json = dict[str, Any]

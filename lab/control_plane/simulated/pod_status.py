@@ -1,7 +1,5 @@
 """Reading and writing what a pod's status says: phase, conditions, whether it counts as ready."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from lab.control_plane.simulated.clock import seconds_since, timestamp

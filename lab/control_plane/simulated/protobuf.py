@@ -4,8 +4,6 @@ Everything else it sends as JSON, and it takes JSON in answer to all. The field 
 `generated.proto` files; a kind that is not listed here is answered with 415.
 """
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Iterator
 from dataclasses import dataclass, field

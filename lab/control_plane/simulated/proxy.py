@@ -4,8 +4,6 @@ Frames travel as they are, pings too: a client's heartbeat must reach the node a
 seem alive. A handshake that fails there is answered here, with 404, 400 or 500 as a real API server does.
 """
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Parses a request's method, path, query and body as the API server does."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import dataclass
 from typing import Any

@@ -3,8 +3,6 @@
 Discovery, routing, tables and the generic storage all read this table, so that a kind is added by one line.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Any

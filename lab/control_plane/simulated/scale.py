@@ -1,7 +1,5 @@
 """The scale subresource: a StatefulSet's number of replicas, read and written by itself (`kubectl scale`)."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from lab.control_plane.simulated.cluster import Cluster

@@ -1,7 +1,5 @@
 """Label selectors, in the two forms that Kubernetes has, and field selectors."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping
 from typing import Any

@@ -1,7 +1,5 @@
 """The HTTP layer of the API server: it authenticates, parses, authorizes and answers each request."""
 
-from __future__ import annotations
-
 import json
 import logging
 from typing import Any

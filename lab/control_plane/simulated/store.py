@@ -5,8 +5,6 @@ so that readers, watchers and the history can share references. Everything happe
 a read and the write that follows it without an await are one transaction.
 """
 
-from __future__ import annotations
-
 import itertools
 from collections import deque
 from collections.abc import Callable, Iterator

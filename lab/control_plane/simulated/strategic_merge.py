@@ -4,8 +4,6 @@ kubectl edit, apply and cordon send it, and so does the official client for a di
 (containers by name); all others, such as args, are replaced whole.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 Json = dict[str, Any]

@@ -1,7 +1,5 @@
 """The Table responses from which kubectl prints columns. One function per kind computes the columns."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Validation of objects, limited to the rules that a replacement could violate."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator
 from typing import Any

@@ -5,8 +5,6 @@ was. A version that the history does not reach ends the watch with 410 Expired; 
 forward.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass

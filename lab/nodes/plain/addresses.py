@@ -3,8 +3,6 @@
 Linux answers on all of 127.0.0.0/8 without any set-up, so the pods of several labs can use the same ports.
 """
 
-from __future__ import annotations
-
 import errno
 import itertools
 import secrets

@@ -1,7 +1,5 @@
 """Starts a container's processes without namespaces. A container is a process group, which ends with its leader."""
 
-from __future__ import annotations
-
 import errno
 import os
 import re

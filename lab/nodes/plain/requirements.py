@@ -1,7 +1,5 @@
 """Checks, before anything starts, whether etcd's pods can run as plain processes on this machine."""
 
-from __future__ import annotations
-
 import errno
 import socket
 

@@ -1,7 +1,5 @@
 """Rewrites a container's commands and variables, so that they mean on the machine what they mean in a container."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass

@@ -1,7 +1,7 @@
 """Reads a form, and refuses it unless one of the site's own pages has sent it."""
 
 import hmac
-from typing import Annotated, TypeVar
+from typing import Annotated
 from urllib.parse import parse_qsl, urlsplit
 
 from fastapi import Depends, Request
@@ -15,7 +15,6 @@ from replace_etcd.models.failure import Failure
 from replace_etcd.models.invalid import problems
 
 MAX_FIELDS = 20
-InputT = TypeVar("InputT", bound=Input)
 
 
 async def _form(request: Request, services: InjectedServices) -> dict[str, str]:
@@ -61,7 +60,7 @@ def why_of(form: dict[str, str]) -> dict[str, str]:
     return {name: text for name in ("reason", "incident") if (text := form.get(name, "").strip())}
 
 
-def validated(kind: type[InputT], **fields: object) -> InputT:
+def validated[InputT: Input](kind: type[InputT], **fields: object) -> InputT:
     """The model with these fields of a form; 422 if one is invalid."""
     try:
         return kind.model_validate(fields)

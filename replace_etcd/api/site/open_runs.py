@@ -64,6 +64,6 @@ async def _not_begun(services: Services, run: WorkflowExecution) -> list[str]:
         replicas = await handle.query(
             "replicas", result_type=list[FailedReplica], rpc_timeout=replacements.QUERY_TIMEOUT
         )
-    except (RPCError, WorkflowQueryFailedError):
+    except RPCError, WorkflowQueryFailedError:
         return []
     return [each.user_cluster for each in replicas if each.stage in NOT_BEGUN]

@@ -1,7 +1,5 @@
 """`replace-etcd approve`, `decline`, `resolve`, `abort`, `confirm-node-down`: updates to a running replacement."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from datetime import timedelta
 from typing import TYPE_CHECKING, Annotated, Literal

@@ -48,7 +48,7 @@ async def doctor(*, user_cluster: options.UserCluster = None, as_json: options.A
         if worker.verdict is not Verdict.REFUSE:
             try:
                 report = await _ask_worker(client, task_queue, request)
-            except (RPCError, NoAnswer):  # the checks of Temporal may name the cause
+            except RPCError, NoAnswer:  # the checks of Temporal may name the cause
                 _print(client, None, checks, as_json=as_json)
                 raise
     checks += [*warn_of_other_release(report), *report.checks] if report else []

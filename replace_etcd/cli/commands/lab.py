@@ -5,8 +5,6 @@ The package `lab` is imported inside the functions, after `require_lab`: its dep
 """
 # ruff: noqa: PLC0415
 
-from __future__ import annotations
-
 import asyncio
 import shlex
 import sys
@@ -15,7 +13,7 @@ from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from dataclasses import asdict
 from importlib.util import find_spec
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Literal, TypeVar
+from typing import TYPE_CHECKING, Annotated, Literal
 
 import typer
 from rich.table import Table
@@ -35,7 +33,6 @@ if TYPE_CHECKING:
     from lab.layout import Layout
     from lab.options import LabOptions
 
-Body = TypeVar("Body", bound=AsyncBody)
 INSTALLED_EXTRAS = Path(__file__).parents[2] / "extras"
 LAB_PACKAGES = {"jsonpatch": "jsonpatch", "trustme": "trustme", "yaml": "pyyaml"}
 """The lab's dependencies, by module. etcd and the Temporal CLI are not listed: they need not come from a package."""
@@ -60,7 +57,7 @@ Directory = Annotated[
 ]
 
 
-def _command(name: str, on_interrupt: str = "interrupted") -> Callable[[Body], Body]:
+def _command[Body: AsyncBody](name: str, on_interrupt: str = "interrupted") -> Callable[[Body], Body]:
     """Register an async function as a command, and return it unwrapped, so that it can still be awaited."""
 
     def register(body: Body) -> Body:

@@ -63,7 +63,7 @@ async def list_replacements(
         )
         people = await _requesters(client, runs) if as_json else ()
     if as_json:
-        json_output.print_json([*map(json_output.listed_run, runs, people)])
+        json_output.print_json([*map(json_output.listed_run, runs, people, strict=True)])
     else:
         print_list(new_console(), runs, filtered=filters != Filters())
     return Exit.OK

@@ -3,8 +3,6 @@
 An option that was not given is not sent, so that the value from `--input` or the workflow's default applies.
 """
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from dataclasses import asdict, dataclass
@@ -332,7 +330,7 @@ async def _continue_or_start(session: Session, request: Request, narrator: Narra
         task_queue = await session.new_queue()
         try:
             run = await _start_workflow(client, request, task_queue)
-        except (CliError, replacements.ReplacementAlreadyRunning):  # another command was faster
+        except CliError, replacements.ReplacementAlreadyRunning:  # another command was faster
             session.state.forget_queue(task_queue)
             raise
         narrator.say(started(run))

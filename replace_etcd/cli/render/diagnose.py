@@ -155,7 +155,7 @@ def _in_short(etcd: DiagnosedEtcd) -> str:
 
 def _table(rows: Sequence[Sequence[str]]) -> list[str]:
     widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
-    return [printable("  ".join(map(str.ljust, row, widths)).rstrip()) for row in rows]
+    return [printable("  ".join(map(str.ljust, row, widths, strict=False)).rstrip()) for row in rows]
 
 
 def _wrapped(text: str, indent: str = "") -> list[str]:

@@ -3,8 +3,6 @@
 Finished steps are printed once, above the status line, so that they remain in the scrollback and in a log file.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager

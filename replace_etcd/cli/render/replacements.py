@@ -1,7 +1,5 @@
 """Text and tables about replacements: the list, the status of one run, and its outcome."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from datetime import UTC, datetime

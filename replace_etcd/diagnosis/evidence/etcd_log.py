@@ -499,7 +499,7 @@ def _zap_entry(fields: dict[str, str]) -> _Entry:
 def _json_strings(text: str) -> dict[str, str]:
     try:
         fields = json.loads(text)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return {}
     if not isinstance(fields, dict):
         return {}

@@ -98,7 +98,7 @@ class _Sample:
         self._hashed_until = 0
         self.has_history = True
 
-    async def findings(self) -> AsyncGenerator[Difference | None, None]:
+    async def findings(self) -> AsyncGenerator[Difference | None]:
         """Yield each test's difference, or None. Stop at a difference: the later reads are cheap only on equal data."""
         earlier = {pod: status.revision for pod, status in self._statuses.items()}
         for _ in range(COUNT_TRIES):

@@ -43,7 +43,7 @@ from replace_etcd.kubernetes.cluster import (
     Sink,
     Source,
 )
-from replace_etcd.kubernetes.objects import Object, R, Resource, ResourceRule
+from replace_etcd.kubernetes.objects import Object, Resource, ResourceRule
 from replace_etcd.models.errors import (
     ClusterError,
     ConnectionLost,
@@ -87,7 +87,7 @@ class KubernetesCluster:
         """Close the connections."""
         await self._connection.close()
 
-    async def get(self, kind: Kind[R], name: str, namespace: str | None = None) -> R | None:
+    async def get[R: Resource](self, kind: Kind[R], name: str, namespace: str | None = None) -> R | None:
         accept = ONLY_METADATA if kind.is_only_metadata else JSON
         try:
             return _view(
@@ -101,7 +101,7 @@ class KubernetesCluster:
                 return None
             raise
 
-    async def find(
+    async def find[R: Resource](
         self,
         kind: Kind[R],
         namespace: str | None = None,
@@ -118,14 +118,14 @@ class KubernetesCluster:
                     break
         return found[:at_most]
 
-    def pages(
+    def pages[R: Resource](
         self, kind: Kind[R], namespace: str | None = None, *, labels: str | None = None
     ) -> AsyncIterator[list[R]]:
         return self._pages(kind, namespace, None, labels, PAGE_SIZE)
 
-    async def _pages(
+    async def _pages[R: Resource](
         self, kind: Kind[R], namespace: str | None, fields: str | None, labels: str | None, size: int
-    ) -> AsyncGenerator[list[R], None]:
+    ) -> AsyncGenerator[list[R]]:
         wanted = {"fieldSelector": fields, "labelSelector": labels, "limit": str(size)}
         query = {name: value for name, value in wanted.items() if value}
         accept = LIST_OF_METADATA if kind.is_only_metadata else JSON
@@ -159,7 +159,7 @@ class KubernetesCluster:
                 files = [text for each in found if each for text in each.data.values()]
         return container_output.origin_of(pod, container, files) if pod else Origin()
 
-    async def create(
+    async def create[R: Resource](
         self,
         kind: Kind[R],
         manifest: Object | Resource,
@@ -170,12 +170,14 @@ class KubernetesCluster:
         body = Resource(manifest).json
         return _view(kind, await self._server.request("POST", kind.path(namespace), _query(dry_run), body))
 
-    async def replace(self, kind: Kind[R], manifest: Object | Resource, *, dry_run: bool = False) -> R:
+    async def replace[R: Resource](
+        self, kind: Kind[R], manifest: Object | Resource, *, dry_run: bool = False
+    ) -> R:
         wanted = Resource(manifest)
         path = kind.path(wanted.namespace or None, wanted.name)
         return _view(kind, await self._server.request("PUT", path, _query(dry_run), wanted.json))
 
-    async def patch(
+    async def patch[R: Resource](
         self, kind: Kind[R], name: str, namespace: str | None, operations: Patch, *, dry_run: bool = False
     ) -> R:
         return _view(
@@ -229,7 +231,7 @@ class KubernetesCluster:
             raise
         return Eviction(admitted=True)
 
-    async def wait_for(
+    async def wait_for[R: Resource](
         self,
         kind: Kind[R],
         name: str,
@@ -441,7 +443,7 @@ class _TooLong(Exception):
     """A command has printed more than its caller wants."""
 
 
-def _view(kind: Kind[R], received: Object) -> R:
+def _view[R: Resource](kind: Kind[R], received: Object) -> R:
     if kind == POD:
         container_output.clean_status(received)
     return kind.view(received)

@@ -157,7 +157,7 @@ def claims_of(token: str) -> dict[str, Any]:
     try:
         payload = token.split(".")[1]
         return dict(json.loads(base64.urlsafe_b64decode(payload + "=" * (-len(payload) % 4))))
-    except (IndexError, TypeError, ValueError, Base64Error):
+    except IndexError, TypeError, ValueError, Base64Error:
         return {}
 
 
@@ -165,5 +165,5 @@ def expiry_of(token: str) -> datetime | None:
     """Return when a JSON Web Token expires; None for a token of another kind, or one that does not expire."""
     try:
         return datetime.fromtimestamp(float(claims_of(token)["exp"]), UTC)
-    except (KeyError, TypeError, ValueError, OverflowError):
+    except KeyError, TypeError, ValueError, OverflowError:
         return None

@@ -39,7 +39,7 @@ class KubeconfigEntry:
         """Return a value as a string; empty if it is not set."""
         return str(self.values.get(key) or "")
 
-    def overridden(self, overrides: Overrides, *keys: str) -> "KubeconfigEntry":
+    def overridden(self, overrides: Overrides, *keys: str) -> KubeconfigEntry:
         """Return the entry with the values that kubectl's flags give for these keys."""
         given = {key: overrides[key] for key in keys if key in overrides}
         displaced = {DISPLACED[key]: None for key in given if key in DISPLACED}

@@ -9,7 +9,6 @@ import re
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
 from http import HTTPStatus
-from typing import TypeVar
 
 import aiohttp
 
@@ -20,7 +19,6 @@ from replace_etcd.models.errors import ClusterError, ConnectionLost, Invalid, Re
 from replace_etcd.models.failure import Failure
 from replace_etcd.runtime.time_limit import LAST_ERROR, retrying
 
-T = TypeVar("T")
 PAUSES = (0.05, 0.1, 0.2, 0.4, 0.8)
 """Seconds before each further try."""
 ABOUT_THE_POD = re.compile(
@@ -30,7 +28,7 @@ ABOUT_THE_POD = re.compile(
 """These errors describe the pod or its node, so a retry would get the same error."""
 
 
-async def repeated(read: Callable[[], Awaitable[T]], *, only_if: Callable[[], bool] = lambda: True) -> T:
+async def repeated[T](read: Callable[[], Awaitable[T]], *, only_if: Callable[[], bool] = lambda: True) -> T:
     """Return the result of the read; raise its last error if every try has failed."""
     pauses = iter(PAUSES)
     with keeping_last_error() as has_failed:

@@ -41,7 +41,7 @@ class WebSockets:
         source: Source | None = None,
         *,
         only_reads: bool = False,
-    ) -> AsyncGenerator[tuple[int, bytes], None]:
+    ) -> AsyncGenerator[tuple[int, bytes]]:
         """Yield the channel and the data of each frame; raise `ConnectionBroken` if the stream does not end normally.
 
         Errors are converted here and not around the caller's sink, whose own errors (a full disk) are also OSErrors.
@@ -101,7 +101,7 @@ async def _sending(socket: aiohttp.ClientWebSocketResponse, source: Source | Non
         try:
             async for chunk in source:
                 await socket.send_bytes(STDIN + chunk)
-        except (aiohttp.ClientError, OSError):
+        except aiohttp.ClientError, OSError:
             await socket.close()
 
     task = asyncio.create_task(send())

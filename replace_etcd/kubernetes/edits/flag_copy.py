@@ -41,7 +41,7 @@ async def ensure_flag_copy(tools: Toolbox, permit: ChangePermit, target: Replace
         else:
             version = {"resourceVersion": found.resource_version}
             await tools.cluster.replace(CONFIG_MAP, wanted.with_metadata(version))
-    except (Conflict, Forbidden, Invalid):  # the refused request has changed nothing
+    except Conflict, Forbidden, Invalid:  # the refused request has changed nothing
         permit.settled()
         raise
     permit.settled()

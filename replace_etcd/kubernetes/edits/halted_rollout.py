@@ -121,5 +121,5 @@ def disowning(found: Resource | None) -> Patch:
 def _noted(stateful_set: StatefulSet, key: str) -> Any:
     try:
         return json.loads(stateful_set.annotations.get(key, "null"))
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None

@@ -9,7 +9,7 @@ from collections.abc import Callable, Sequence
 from typing import Protocol
 
 from replace_etcd.kubernetes.cluster import Kind, Patch
-from replace_etcd.kubernetes.objects import Object, R, Resource, StatefulSet
+from replace_etcd.kubernetes.objects import Object, Resource, StatefulSet
 from replace_etcd.kubernetes.shapes.template_edits import applied, pointer_to
 from replace_etcd.models.errors import Conflict, Forbidden, Invalid
 from replace_etcd.models.repair import Edit
@@ -17,7 +17,7 @@ from replace_etcd.steps.toolbox import Toolbox
 
 TRIES = 8
 TOUCHED = "replace-etcd/touched"
-Change = Callable[[R | None], Patch]
+type Change[R: Resource] = Callable[[R | None], Patch]
 
 
 class ChangePermit(Protocol):
@@ -93,7 +93,7 @@ def untouch(found: Resource | None) -> Patch:
     return [{"op": "remove", "path": "/metadata/annotations/" + TOUCHED.replace("/", "~1")}]
 
 
-async def guarded_patch(
+async def guarded_patch[R: Resource](
     tools: Toolbox,
     permit: ChangePermit,
     kind: Kind[R],

@@ -26,7 +26,6 @@ from replace_etcd.kubernetes.objects.node import Lease, Node, NodeImage, Taint
 from replace_etcd.kubernetes.objects.pod import (
     Named,
     NotFound,
-    P,
     Pod,
     PodAddress,
     PodSecurityContext,
@@ -36,7 +35,6 @@ from replace_etcd.kubernetes.objects.policies import DisruptionBudget, ResourceQ
 from replace_etcd.kubernetes.objects.resource import (
     ManagedFields,
     OwnerReference,
-    R,
     Reference,
     Resource,
     StatusCondition,
@@ -102,7 +100,6 @@ __all__ = [
     "NotFound",
     "Object",
     "OwnerReference",
-    "P",
     "PersistentVolume",
     "Pod",
     "PodAddress",
@@ -111,7 +108,6 @@ __all__ = [
     "PodTemplate",
     "Probe",
     "Projection",
-    "R",
     "Reference",
     "Requirement",
     "Resource",

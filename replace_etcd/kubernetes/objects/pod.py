@@ -1,7 +1,7 @@
 """A pod, and the pod template from which a controller creates pods."""
 
 from collections.abc import Iterable
-from typing import Self, TypeVar
+from typing import Self
 
 from replace_etcd.kubernetes.objects.container import Container, Resources, SecurityContext
 from replace_etcd.kubernetes.objects.container_status import ContainerStatus
@@ -135,9 +135,6 @@ class PodTemplate(Resource):
     def with_volume(self, added: Object) -> Self:
         """Return a copy with one more volume."""
         return self.with_spec({"volumes": [*(volume.json for volume in self.volumes), added]})
-
-
-P = TypeVar("P", bound=PodTemplate)
 
 
 class PodAddress(View):

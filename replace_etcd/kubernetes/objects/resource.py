@@ -1,6 +1,6 @@
 """The fields that objects of every kind have: metadata and conditions."""
 
-from typing import Self, TypeVar
+from typing import Self
 
 from replace_etcd.kubernetes.objects.view import (
     Object,
@@ -112,6 +112,3 @@ class Resource(View):
     def with_spec(self, fields: Object) -> Self:
         """Return a copy in which these fields of the spec are replaced."""
         return self.with_fields({"spec": self.spec | fields})
-
-
-R = TypeVar("R", bound=Resource)

@@ -6,20 +6,18 @@ missing value another meaning than an empty value, the field is `optional`.
 
 from collections.abc import Callable
 from datetime import datetime
-from typing import TYPE_CHECKING, Any, Generic, Never, Self, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Never, Self, cast
 
 Object = dict[str, Any]
 """Plain JSON: a manifest or a patch that we write, or a part of an object that we only copy or compare."""
 
-T = TypeVar("T")
-V = TypeVar("V", bound="View")
 
 # A view is a `dict` at run time, so that it can be sent as JSON. mypy does not know that, and so lets our code neither
 # index a view nor change it.
 if TYPE_CHECKING:
 
     class _Json:
-        def __init__(self, json: "Object | _Json" = ..., /) -> None: ...
+        def __init__(self, json: Object | _Json = ..., /) -> None: ...
         def __len__(self) -> int: ...
 
 else:
@@ -44,7 +42,7 @@ class View(_Json):
         return type(self)(self.json | fields)
 
 
-class Field(Generic[T]):
+class Field[T]:
     """A read-only attribute of a view. `convert` receives None for a missing value."""
 
     def __init__(self, path: str, convert: Callable[[Any], T]) -> None:
@@ -108,16 +106,16 @@ def raw(path: str) -> Field[Object]:
     return Field(path, lambda value: dict(value or ()))
 
 
-def one(view: type[V], path: str) -> Field[V]:
+def one[V: "View"](view: type[V], path: str) -> Field[V]:
     """A part with a view of its own."""
     return Field(path, lambda value: view(value or {}))
 
 
-def many(view: type[V], path: str) -> Field[list[V]]:
+def many[V: "View"](view: type[V], path: str) -> Field[list[V]]:
     """A list of parts with a view of their own."""
     return Field(path, lambda value: [view(part) for part in value or ()])
 
 
-def optional(convert: Callable[[Any], T], path: str) -> Field[T | None]:
+def optional[T](convert: Callable[[Any], T], path: str) -> Field[T | None]:
     """A value or a view that is None if it is missing."""
     return Field(path, lambda value: None if value is None else convert(value))

@@ -56,7 +56,7 @@ async def _send(tools: Toolbox, permit: ChangePermit, manifest: Pod) -> Pod:
     await permit.check_before_change()
     try:
         pod = await tools.cluster.create(POD, manifest, manifest.namespace)
-    except (Conflict, Forbidden, Invalid):
+    except Conflict, Forbidden, Invalid:
         permit.settled()
         raise
     permit.settled()

@@ -103,7 +103,7 @@ async def as_admitted(cluster: AdminCluster, pod: Pod) -> Pod:
     free = pod.with_metadata({"name": f"{pod.name_prefix}999999"})
     try:
         admitted = await cluster.create(POD, free, pod.namespace, dry_run=True)
-    except (Conflict, Forbidden, Invalid):
+    except Conflict, Forbidden, Invalid:
         return pod
     return pod.with_fields({"spec": admitted.spec})
 

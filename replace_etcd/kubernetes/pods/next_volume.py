@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from replace_etcd.kubernetes.cluster import CLAIM, POD, VOLUME, Kind, Patch
 from replace_etcd.kubernetes.edits.kept_volume import POLICY
 from replace_etcd.kubernetes.edits.patches import ChangePermit, added, guarded_delete, guarded_patch, replaced
-from replace_etcd.kubernetes.objects import Claim, PersistentVolume, Pod, R, Resource
+from replace_etcd.kubernetes.objects import Claim, PersistentVolume, Pod, Resource
 from replace_etcd.kubernetes.pods import lifecycle
 from replace_etcd.kubernetes.pods.volume_trial import is_of_volume_trial, volume_trial_name
 from replace_etcd.kubernetes.waits import until_gone
@@ -41,7 +41,7 @@ class NextVolume:
         """Read the trial's claim."""
         return await self._own(CLAIM, self.target.trial_claim)
 
-    async def create(self, kind: Kind[R], manifest: R) -> R:
+    async def create[R: Resource](self, kind: Kind[R], manifest: R) -> R:
         """Create the trial's claim or Pod; `PreconditionFailed` if somebody else's object has the name."""
         name = manifest.name
         found = await self.tools.cluster.get(kind, name, self.target.user_cluster)
@@ -133,7 +133,7 @@ class NextVolume:
 
         await guarded_patch(self.tools, self.permit, VOLUME, volume.name, None, change=decide, found=volume)
 
-    async def _own(self, kind: Kind[R], name: str) -> R | None:
+    async def _own[R: Resource](self, kind: Kind[R], name: str) -> R | None:
         found = await self.tools.cluster.get(kind, name, self.target.user_cluster)
         return found if found is not None and is_of_volume_trial(found) else None
 

@@ -39,7 +39,7 @@ class Image(NamedTuple):
     tag: str
 
     @classmethod
-    def of(cls, image: str) -> "Image":
+    def of(cls, image: str) -> Image:
         """Split a name, without its digest."""
         name = image.partition("@")[0]
         first, slash, rest = name.partition("/")

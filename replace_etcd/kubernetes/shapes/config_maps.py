@@ -12,7 +12,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 
 from replace_etcd.kubernetes.cluster import CONFIG_MAP, AdminCluster
-from replace_etcd.kubernetes.objects import ConfigMap, Container, EnvVar, Object, P, Pod, PodTemplate
+from replace_etcd.kubernetes.objects import ConfigMap, Container, EnvVar, Object, Pod, PodTemplate
 from replace_etcd.kubernetes.shapes.container_options import OBSERVED, etcd_options
 from replace_etcd.kubernetes.shapes.etcd_options import CONFIG_FILE, options_in_file, variable_of
 from replace_etcd.kubernetes.shapes.etcdctl_access import ROOT_PASSWORD
@@ -133,7 +133,7 @@ def _names_of(template: PodTemplate, part: Container, *, volumes: bool) -> list[
     return list(dict.fromkeys(filter(None, names)))
 
 
-def as_started(template: P, name: str, config_maps: ConfigMaps, pod: str = "") -> P:
+def as_started[P: PodTemplate](template: P, name: str, config_maps: ConfigMaps, pod: str = "") -> P:
     """Return a copy of a template, or of a `pod`, with all known options in the container's `env`."""
     container = with_variables(template.container_spec(name), template.container_index(name), config_maps)
     container = _with_observed(container, config_maps, pod)
@@ -158,7 +158,7 @@ def with_visible_config_file(pod: Pod, name: str, config_maps: ConfigMaps) -> Po
     return pod.with_container(etcd)
 
 
-def spec_as_started(owner: P, name: str, config_maps: ConfigMaps, pod: str = "") -> P:
+def spec_as_started[P: PodTemplate](owner: P, name: str, config_maps: ConfigMaps, pod: str = "") -> P:
     """Return the result of `as_started`, with the variables from labels and annotations resolved too."""
     containers = [
         container.with_env(_from_metadata(variable, owner) for variable in container.env)

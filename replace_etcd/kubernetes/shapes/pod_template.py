@@ -187,7 +187,7 @@ def read_pointer(document: Any, pointer: str) -> Any:
     for part in pointer.strip("/").split("/"):
         try:
             document = document[int(part)] if isinstance(document, list) else document[part]
-        except (KeyError, IndexError, ValueError):
+        except KeyError, IndexError, ValueError:
             return None
     return document
 

@@ -73,7 +73,7 @@ async def try_scheduler(tools: Toolbox, seen: Succession, admitted: Pod) -> Stat
         )
     except NotYet as error:
         return StatusCondition({"status": "False", "message": f"no scheduler has handled the Pod: {error}"})
-    except (Forbidden, Invalid):
+    except Forbidden, Invalid:
         return StatusCondition()
 
 

@@ -106,7 +106,7 @@ async def list_in_failed_container(tools: Toolbox, manifest: Manifest, replica: 
         )
         answer = await _execute(tools, pod, manifest.container, contents_command(directory, directory, inner))
         return read_contents(answer, directory)
-    except (ReplacementError, NotFound):  # the caller reports that the files are not listed
+    except ReplacementError, NotFound:  # the caller reports that the files are not listed
         return None
 
 

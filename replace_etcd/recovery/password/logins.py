@@ -116,5 +116,5 @@ async def try_on_copy(volume: MemberVolume) -> Login:
         await volume.copy_to(directory)
         async with opened(volume, directory) as copy:
             return await copy.try_password()
-    except (CommandFailed, PreconditionFailed, SnapshotDamaged):
+    except CommandFailed, PreconditionFailed, SnapshotDamaged:
         return Login.UNANSWERED  # the examination for a restore reports what is wrong with this volume

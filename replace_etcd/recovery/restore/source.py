@@ -286,7 +286,7 @@ class Reader:
                 volume, directory, AS_IT_IS_SECONDS + AS_IT_IS_FACTOR * self.used[name].seconds
             ):
                 return True
-        except (CommandFailed, SnapshotDamaged, StartTooSlow):
+        except CommandFailed, SnapshotDamaged, StartTooSlow:
             return False
 
     async def why_not_restorable(self, name: str) -> str:

@@ -57,7 +57,7 @@ class Login(Enum):
     UNANSWERED = auto()
 
     @classmethod
-    def of(cls, answer: CommandResult) -> "Login":
+    def of(cls, answer: CommandResult) -> Login:
         """Classify the result of `etcdctl`."""
         if answer.exit_code == 0:
             return cls.ACCEPTED

@@ -103,7 +103,7 @@ class RowDifference(NamedTuple):
         """The row, from whichever side has it."""
         return next(row for row in self if row)
 
-    def reversed(self) -> "RowDifference":
+    def reversed(self) -> RowDifference:
         """Return the difference as the other side sees it."""
         return RowDifference(self.theirs, self.own)
 

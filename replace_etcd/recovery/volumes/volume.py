@@ -497,7 +497,7 @@ class MemberVolume:
         """Whether the switch to the restored data has moved anything."""
         return bool(await self.ask("test", '[ ! -d "$work/old" ] || echo yes'))
 
-    async def receive_restored(self, other: "MemberVolume") -> int:
+    async def receive_restored(self, other: MemberVolume) -> int:
         """Copy the restored database of another volume into this Pod, and return its size."""
         path = f"{other._work}/new/member/snap/db"
         if not await other.size_of(path):  # the other volume is switched already

@@ -1,7 +1,5 @@
 """How the client handles an API server's 401 Unauthorized, 429 Too Many Requests and 410 Gone."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """What kubectl makes of a kubeconfig, the product makes of it too: the same user, as the real API server names it."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import json

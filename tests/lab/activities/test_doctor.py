@@ -1,7 +1,5 @@
 """What the worker sees of itself, on a real API: whole, and where something is missing."""
 
-from __future__ import annotations
-
 import copy
 from pathlib import Path
 

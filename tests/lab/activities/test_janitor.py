@@ -5,7 +5,7 @@ import uuid
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from datetime import timedelta
-from typing import Any, TypeVar
+from typing import Any
 
 import pytest
 from pydantic import BaseModel
@@ -45,8 +45,6 @@ __all__ = ["worker"]
 pytestmark = pytest.mark.tier("ci")
 
 LONG_AGO = timedelta(days=2)
-I = TypeVar("I", bound=BaseModel)  # noqa: E741 - an input
-R = TypeVar("R")
 
 
 def manifest(harness: ActivityHarness) -> Object:
@@ -95,7 +93,7 @@ class Janitor:
         done = await self.run(self.steps.protect_stuck_replacement, input)
         return str(done.note)
 
-    async def run(self, activity: Callable[[I], Awaitable[R]], input: I) -> R:
+    async def run[I: BaseModel, R](self, activity: Callable[[I], Awaitable[R]], input: I) -> R:
         environment = ActivityEnvironment()
         environment.info = replace(
             environment.info, workflow_id=self.workflow_id, workflow_run_id=self.run_id

@@ -1,7 +1,5 @@
 """An image that adds the new member by itself: the steps edit no flag, add nobody, and wait for it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import chain, repeat
 

@@ -1,7 +1,5 @@
 """If an exec is refused, the plan quotes the refusal and gives the remedy."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 from pathlib import Path
 

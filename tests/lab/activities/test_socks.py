@@ -1,7 +1,5 @@
 """An admin cluster behind `ssh -D`: requests and commands go by a SOCKS5 proxy, which alone knows the server's name."""
 
-from __future__ import annotations
-
 import json
 import ssl
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """A worker reads the health of every etcd, and the command line and the API show it."""
 
-from __future__ import annotations
-
 import asyncio
 from datetime import UTC, datetime
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Two user clusters on the same nodes, each with a failed member on the same one: two replacements at once."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

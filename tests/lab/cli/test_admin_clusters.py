@@ -1,7 +1,5 @@
 """Two admin clusters with one Temporal, each with a user cluster of the same name."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import sys

@@ -1,7 +1,5 @@
 """`replace-etcd discover`: a worker reads the admin cluster, and the command prints the etcd StatefulSets."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -115,7 +115,7 @@ class Table:
             ]
             rows.append([name_of(procedure), *signs])
         widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
-        lines = ["  ".join(map(str.ljust, row, widths)).rstrip() for row in rows]
+        lines = ["  ".join(map(str.ljust, row, widths, strict=False)).rstrip() for row in rows]
         reasons = [f"- {cell.name.rpartition('/')[0]}: {cell.why_not}" for cell in CELLS if cell.why_not]
         problems = self.problems([cell for cell in CELLS if cell.name in self.verdicts])
         return "\n".join([*lines, "", LEGEND, *dict.fromkeys(reasons), "", *problems, self.summary])

@@ -5,8 +5,6 @@ tokens become invalid, node agents die. Only the interrupted exec, which no sign
 connection. One replacement meets a fault at several steps, and the judge (judged.py) gives the verdict.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager

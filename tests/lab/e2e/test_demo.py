@@ -1,7 +1,5 @@
 """The demo command checks its own result, and leaves no process or file behind however it ends."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """The final check of replacements under faults finds the problems in a lab that nobody has repaired."""
 
-from __future__ import annotations
-
 import pytest
 
 from lab.client import LabClient

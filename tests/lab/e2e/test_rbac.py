@@ -3,8 +3,6 @@
 Nothing is refused to it, and each right is used; without any one of them the preflight names it and changes nothing.
 """
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 from functools import partial

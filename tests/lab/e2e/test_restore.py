@@ -4,8 +4,6 @@
 (docs/symptoms/all-data-is-lost.md).
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -3,8 +3,6 @@
 An API server that goes on over a restore serves what it has cached of the later state.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import shutil

@@ -4,8 +4,6 @@ What holds is told `retry`; what was terminated is left to the janitor; what is 
 is over when nothing runs, no replacement is unfinished, and the world stands still.
 """
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from datetime import timedelta

@@ -3,8 +3,6 @@
 Traffic, faults and judge do not know each other: here they meet.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import shutil

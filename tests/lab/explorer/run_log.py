@@ -1,7 +1,5 @@
 """The story of a run: its schedule, what was done when, what was found; enough to understand and to replay it."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable

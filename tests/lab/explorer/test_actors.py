@@ -1,7 +1,5 @@
 """In the end every fault is lifted: what an actor does, it takes back, also when it is broken off."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A schedule is told whole by its seed, and stays within what a replacement can be asked to survive."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 from replace_etcd.models.request import ReplacementRequest

@@ -1,7 +1,5 @@
 """The explorer's own verdict on hand-written stories: a judge that never failed is not to be trusted."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -4,8 +4,6 @@ Many tasks take from it. None waits for the longest scenario of a round: missed 
 nothing else is left to start.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Iterable, Sequence

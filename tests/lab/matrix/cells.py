@@ -5,8 +5,6 @@ Many cells are packed into one scenario, as long as the replacement continues af
 until its cells run alone, which identifies the failing cell.
 """
 
-from __future__ import annotations
-
 import sys
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Sequence

@@ -1,7 +1,5 @@
 """Runs a scenario: one replacement of one user cluster, with the faults of its cells, and the judge's verdict."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from typing import Any

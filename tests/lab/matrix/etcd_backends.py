@@ -4,8 +4,6 @@ Both take `etcdctl` command lines, so that what the model says is compared down 
 short intervals and without fsync; TLS would change nothing of what is asked.
 """
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """The table of a fault matrix."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 
 from tests.lab.matrix.cells import Cell, Fault, Row, cells

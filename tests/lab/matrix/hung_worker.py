@@ -4,8 +4,6 @@ Seen twice among some hundred workers, on a busy machine just after another one 
 say where it hangs.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from contextlib import suppress

@@ -5,8 +5,6 @@ held, so that it hits the activity in the middle; the request is released afterw
 ends a run, it is started again until it ends by itself (`go_on`).
 """
 
-from __future__ import annotations
-
 import asyncio
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Coroutine

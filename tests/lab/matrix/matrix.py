@@ -1,7 +1,5 @@
 """The whole fault matrix: record the paths, run the cells in concurrent scenarios, and report the failing cells."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 from collections.abc import AsyncIterator, Callable, Sequence

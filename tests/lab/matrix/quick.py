@@ -3,8 +3,6 @@
 To repeat the cells whose names match: `python -m tests.lab.matrix.quick [--real-etcd] REGEX`.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import re

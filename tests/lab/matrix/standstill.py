@@ -4,16 +4,12 @@ The duration of a scenario depends on the machine. With a limit on the total tim
 on a slow machine and run again, adding to its load.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine
-from typing import Any, TypeVar
-
-R = TypeVar("R")
+from typing import Any
 
 
-async def while_it_comes_on(
+async def while_it_comes_on[R](
     work: Coroutine[Any, Any, R], progress: Callable[[], object], *, standstill: float
 ) -> R:
     """Return the result; raise `TimeoutError` if `progress` is unchanged after `standstill` seconds."""

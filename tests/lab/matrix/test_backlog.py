@@ -1,7 +1,5 @@
 """Missed and failed cells are queued again, and every waiting task learns when nothing is left."""
 
-from __future__ import annotations
-
 import asyncio
 
 from tests.lab.matrix.backlog import Backlog

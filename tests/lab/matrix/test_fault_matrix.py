@@ -1,7 +1,5 @@
 """How the cells of the fault matrix are packed: every cell is in one scenario, and every scenario can run."""
 
-from __future__ import annotations
-
 from functools import cache
 
 from tests.lab.matrix.cells import (

@@ -1,7 +1,5 @@
 """The judge passes every good scenario, and finds the one problem in each bad scenario."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

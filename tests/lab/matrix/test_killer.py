@@ -1,7 +1,5 @@
 """A process that is killed or fails is restarted; a process that succeeds is not."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import re

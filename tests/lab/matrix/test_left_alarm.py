@@ -1,7 +1,5 @@
 """An alarm that a run has left behind; this is not a cell of the matrix, since it combines two paths."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

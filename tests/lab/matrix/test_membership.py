@@ -3,8 +3,6 @@
 The model is useful only as long as both give the same answers here.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import shutil
@@ -512,7 +510,7 @@ async def test_real_etcd_gives_the_answers_of_the_table(tmp_path: Path) -> None:
             try:
                 async with filled(RealEtcd(directory)) as etcd:
                     await ROWS_BY_NAME[name](etcd)
-            except (AssertionError, TimeoutError):
+            except AssertionError, TimeoutError:
                 logs = [f"{log.name}: {log.read_text()[-600:]}" for log in directory.glob("*.log")]
                 return "\n".join([f"{name}: {traceback.format_exc()}", *logs])
         await asyncio.to_thread(shutil.rmtree, directory)  # the logs of all rows would take 9 GB

@@ -1,7 +1,5 @@
 """The proxy: each fault looks to the worker's own client like the thing it stands for, and takes effect or not."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """A scenario may take as long as the machine needs, provided that it makes progress."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 

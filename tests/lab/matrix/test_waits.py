@@ -3,8 +3,6 @@
 The worker has one activity slot here, so a single step that waited in that slot would block all others.
 """
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

@@ -4,8 +4,6 @@ All cells run at once, many in one replacement (tests/lab/matrix/matrix.py); eac
 table.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 

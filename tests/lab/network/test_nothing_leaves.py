@@ -1,7 +1,5 @@
 """The network monitor, under which CI runs all tests, detects attempts to contact other machines."""
 
-from __future__ import annotations
-
 import sys
 
 import pytest

@@ -1,7 +1,5 @@
 """The wheel holds the product, installs from a file and from a git URL, and works outside the checkout."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

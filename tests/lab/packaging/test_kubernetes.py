@@ -1,7 +1,5 @@
 """Runs the Kubernetes commands of docs/team/ against a real API server, which has no nodes to run Pods."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

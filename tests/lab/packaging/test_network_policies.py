@@ -1,7 +1,5 @@
 """Tests which connections the NetworkPolicies of `deploy/kubernetes` allow, with the kernel enforcing them."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import subprocess

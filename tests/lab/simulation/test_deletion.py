@@ -1,7 +1,5 @@
 """Deletion: preconditions, a pod's grace, finalizers, dependents, namespaces, claims in use."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Eviction under a PodDisruptionBudget, in all its answers."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Exec through the API server: output, exit codes, and every way in which the handshake fails."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

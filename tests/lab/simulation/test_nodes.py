@@ -3,8 +3,6 @@
 These control planes of their own take a node for lost after four seconds and not after fifty.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager

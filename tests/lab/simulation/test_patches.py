@@ -1,7 +1,5 @@
 """The four kinds of PATCH, and how each of them fails."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """The API server dies, freezes and comes back: what clients see, and what has become of the objects."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from pathlib import Path

@@ -4,8 +4,6 @@ One member has failed (its pod is not Ready and does not become so). The fake ku
 that only what the StatefulSet controller does by itself is seen here; what it does to etcd is tried in the lab.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

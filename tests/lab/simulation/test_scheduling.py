@@ -1,7 +1,5 @@
 """Where pods go and why not: cordon, selector, taints, anti-affinity, the node of a volume."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from lab.kube_client import KubeClient

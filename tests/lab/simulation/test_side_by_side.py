@@ -4,8 +4,6 @@ The other tests state what somebody thought of. Here a StatefulSet with a budget
 are deleted and evicted in any order, and both must answer alike and come to rest alike.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator

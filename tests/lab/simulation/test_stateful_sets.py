@@ -1,7 +1,5 @@
 """StatefulSets: order, revisions, status, claims; what a deleted pod comes back as."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Claims and volumes: which volume a claim gets, and what becomes of a volume whose claim is gone."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from lab.kube_client import KubeClient

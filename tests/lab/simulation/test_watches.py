@@ -1,7 +1,5 @@
 """Watches: what they begin with, what they see through a selector, how they end."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The tools around an incident: the API, a receiver of notices, and the Alertmanager of docs/team/alerts.md."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import sys

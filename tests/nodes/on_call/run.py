@@ -111,5 +111,5 @@ def main():
         return 0
     try:
         return asyncio.run(_run(options, drawn))
-    except (KeyboardInterrupt, asyncio.CancelledError):
+    except KeyboardInterrupt, asyncio.CancelledError:
         return 130

@@ -1,7 +1,5 @@
 """Keeps workers that tests and benchmarks start from writing to the audit store of whoever runs them."""
 
-from __future__ import annotations
-
 import json
 import os
 from pathlib import Path

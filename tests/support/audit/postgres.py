@@ -38,7 +38,7 @@ def has_a_user() -> bool:
     """Whether a user other than root can run the server. Root without capabilities cannot become another user."""
     try:
         subprocess.run(["true"], user=NOBODY if os.geteuid() == 0 else None, check=True)
-    except (OSError, subprocess.SubprocessError):
+    except OSError, subprocess.SubprocessError:
         return False
     return True
 

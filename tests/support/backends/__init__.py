@@ -5,8 +5,6 @@
 - `model.ModelBackend`: a model of etcd and of the nodes, for tests that need dozens of user clusters.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import yaml

@@ -1,7 +1,5 @@
 """The backend with real etcd: a lab, optionally behind the fault-injecting proxy."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path

@@ -5,8 +5,6 @@ cluster costs so little here that each replacement can have its own. The state o
 (`read_state`) and loaded into another.
 """
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import itertools
@@ -16,7 +14,7 @@ from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import asdict
 from pathlib import Path
-from typing import Any, Generic
+from typing import Any
 
 from lab.control_plane.simulated import SimulatedControlPlane
 from lab.fixture.names import REPLICAS, SECRET
@@ -29,7 +27,7 @@ from tests.support.faults import user_cluster
 from tests.support.faults.cluster_pool import FailedCluster
 from tests.support.faults.judge import ClusterState
 from tests.support.faults.membership import Directory, Member
-from tests.support.faults.nodes import C, Cluster, Disks, Nodes, all_ready
+from tests.support.faults.nodes import Cluster, Disks, Nodes, all_ready
 from tests.support.faults.proxy import Call, Proxy
 from tests.support.faults.user_cluster import FAILED
 
@@ -81,7 +79,7 @@ class FailedModelCluster:
         self._cluster.never_rejoins = False
 
 
-class ModelBackend(Backend, Generic[C]):
+class ModelBackend[C: Cluster](Backend):
     """An admin cluster with any number of user clusters. It is also the `ClusterPool` of the fault matrix."""
 
     def __init__(
@@ -169,7 +167,7 @@ class ModelBackend(Backend, Generic[C]):
 
 
 @asynccontextmanager
-async def model_backend(
+async def model_backend[C: Cluster](
     directory: Path, etcd: Callable[[str, Disks], C], state: State | None = None
 ) -> AsyncIterator[ModelBackend[C]]:
     """Start the backend. `etcd` creates the etcd of a user cluster; `state` is a result of `read_state`."""

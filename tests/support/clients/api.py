@@ -1,12 +1,10 @@
 """Runs the HTTP API in process, with a real Temporal server, audit store and workflow, and scripted activities."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import httpx
 import pytest
@@ -22,7 +20,6 @@ from replace_etcd.audit.keeper import AuditKeeper
 from tests.support.clients import terminal as cli
 from tests.support.scripted.script import Script
 
-T = TypeVar("T")
 WITHIN = 30.0
 PEOPLE = {
     "ann": ["read", "start", "approve"],
@@ -118,7 +115,7 @@ def api(apis: Apis) -> Api:
     return apis.one()
 
 
-async def eventually(ask: Callable[[], Awaitable[T | None]]) -> T:
+async def eventually[T](ask: Callable[[], Awaitable[T | None]]) -> T:
     """Poll until there is a result, and return it; fail at the deadline."""
     async with asyncio.timeout(WITHIN):
         while True:

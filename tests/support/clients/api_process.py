@@ -1,7 +1,5 @@
 """Runs `replace-etcd api` as a separate process."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

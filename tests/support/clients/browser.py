@@ -1,7 +1,5 @@
 """Opens the API's pages in the system's Chromium, as a phone or as a desktop."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 import socket

@@ -1,7 +1,5 @@
 """Runs `replace-etcd demo` as a process, and checks that it leaves no process or file behind."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

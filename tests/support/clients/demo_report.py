@@ -1,7 +1,5 @@
 """Checks the demo's report for what its exit code 0 promises."""
 
-from __future__ import annotations
-
 from typing import Any
 
 LAST_STEP = "delete_replacement_record"

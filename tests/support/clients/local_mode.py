@@ -1,7 +1,5 @@
 """A person who runs `kubectl replace-etcd` in local mode: an empty home, a kubeconfig, and perhaps a terminal."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import pty

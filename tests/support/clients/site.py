@@ -1,7 +1,5 @@
 """Uses the API's pages over HTTP as a browser without JavaScript does, with scripted steps and a real audit."""
 
-from __future__ import annotations
-
 import re
 import uuid
 from collections.abc import Iterator

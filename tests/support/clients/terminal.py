@@ -1,7 +1,5 @@
 """Runs the CLI as a process against a real Temporal server and the real workflow, with scripted activities."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

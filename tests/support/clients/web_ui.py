@@ -1,7 +1,5 @@
 """Drives the three pages of Temporal's Web UI that operators use, in the system's Chromium."""
 
-from __future__ import annotations
-
 import re
 import shutil
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """A fake admin cluster that has only pods, which start as soon as they are created."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, cast
 

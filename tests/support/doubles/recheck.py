@@ -1,7 +1,5 @@
 """A user cluster in which nothing has changed since the plan."""
 
-from __future__ import annotations
-
 from replace_etcd.kubernetes.cluster import CLAIM, NODE, POD, STATEFUL_SET, Object
 from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.target import Survivor

@@ -1,7 +1,5 @@
 """Builds the record of a replacement in any phase."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Minimal StatefulSets, each with the features that distinguish one product's etcd from the others."""
 
-from __future__ import annotations
-
 import copy
 from typing import Any
 

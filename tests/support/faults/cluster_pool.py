@@ -1,7 +1,5 @@
 """What the fault matrix needs from a backend: user clusters that have a failed member."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any, Protocol
 

@@ -3,8 +3,6 @@
 Any other command raises `UnknownCommand` with its text, so a new command in the product must be added here.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections.abc import Callable, Sequence

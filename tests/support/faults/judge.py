@@ -4,8 +4,6 @@ Some rules depend on the outcome of the replacement, and others always apply. Ea
 so an empty list means that the scenario passed. The judge has its own tests with good and bad scenarios.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any

@@ -4,8 +4,6 @@ Each scenario that kills a worker has its own. A replacement waits for a heartbe
 kill, so on an overloaded machine a shared worker would be killed too often for any replacement to progress.
 """
 
-from __future__ import annotations
-
 import asyncio
 import faulthandler
 import os
@@ -120,5 +118,5 @@ def _state(pid: int) -> str:
     """Return the state letter of proc(5); a process that no longer exists counts as dead."""
     try:
         return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0]
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         return "X"

@@ -5,8 +5,6 @@ Where Raft leaves a choice, such as the next leader, the model takes the worst c
 current state, after `tick` has applied everything that has become possible.
 """
 
-from __future__ import annotations
-
 import hashlib
 import itertools
 import time

@@ -3,8 +3,6 @@
 Each run has its own user cluster and two workers. Temporal and the API server are shared, and are never killed.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager, suppress

@@ -4,8 +4,6 @@ A command takes effect even if its connection is lost. The utility Pod's scripts
 directory; `etcdctl` is the model's (tests/support/faults/etcdctl.py). Any other command fails with its text.
 """
 
-from __future__ import annotations
-
 import asyncio
 import fcntl
 import hashlib
@@ -20,7 +18,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from types import TracebackType
-from typing import Generic, Self, TypeVar
+from typing import Self
 
 from lab.fixture.names import CERTIFICATES, DATA_DIRECTORY, REPLICAS
 from lab.history import restart_count
@@ -212,9 +210,6 @@ class Cluster(ABC):
         """Stop all members."""
 
 
-C = TypeVar("C", bound=Cluster)
-
-
 @dataclass
 class ModelCluster(Cluster):
     """A user cluster whose etcd is the model of `membership`."""
@@ -303,7 +298,7 @@ class ModelCluster(Cluster):
         """Do nothing: the model has no processes to stop."""
 
 
-class Nodes(Generic[C]):
+class Nodes[C: Cluster]:
     """The kubelets of all nodes."""
 
     def __init__(

@@ -1,7 +1,5 @@
 """Collects observations during a run and at its end. This module does not judge, and does not know the faults."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Callable

@@ -4,8 +4,6 @@ The kernel takes the ports for outgoing connections and for port 0 from its ephe
 use when the process restarts (https://docs.kernel.org/networking/ip-sysctl.html, ip_local_port_range).
 """
 
-from __future__ import annotations
-
 import random
 import socket
 from pathlib import Path

@@ -5,8 +5,6 @@ forwards them with the certificate of the lab's kubeconfig. A rule belongs to on
 number of matching requests: answer, break the connection before or after forwarding, hold, or cut off an exec.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re
@@ -252,7 +250,7 @@ class Held:
         await self.gate.wait()
         try:
             return passage.drop() if self.lost else await passage.through()
-        except (ConnectionError, aiohttp.ClientError):
+        except ConnectionError, aiohttp.ClientError:
             return web.Response()  # the worker has given up meanwhile
         finally:
             self.finished.set()
@@ -364,7 +362,7 @@ class Proxy:
         rule = next((rule for rule in self.rules.get(call.namespace, ()) if rule.meets(call)), None)
         try:
             return await (rule.act(passage) if rule else passage.through())
-        except (ConnectionError, aiohttp.ClientError):
+        except ConnectionError, aiohttp.ClientError:
             return passage.drop()
 
 

@@ -5,8 +5,6 @@ They run without TLS, fsync or pod addresses. The test's own requests use etcd's
 the load.
 """
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import os

@@ -4,8 +4,6 @@ A run has two workers behind the proxy, so that one takes over while the other i
 worker that exits unexpectedly is restarted, as a Deployment would restart it.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import AsyncIterator, Sequence

@@ -8,8 +8,6 @@ which is known to corrupt data then. No change is delayed for more than 15 s, th
 commands restart no survivor. Every fault is lifted in the end.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field

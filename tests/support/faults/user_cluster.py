@@ -4,8 +4,6 @@ The node of the failed replica belongs to one user cluster alone, since it is co
 all user clusters share another node.
 """
 
-from __future__ import annotations
-
 import asyncio
 import base64
 from collections.abc import Collection

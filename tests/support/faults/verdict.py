@@ -4,8 +4,6 @@ The functions are pure. They know only two things about the faults (`Excuses`): 
 kill restarted their containers, and whether a manual kubectl command deleted the PDB or the record.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterator
 from dataclasses import dataclass, replace
 from itertools import pairwise

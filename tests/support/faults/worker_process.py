@@ -6,8 +6,6 @@ requests. The product is not changed for this.
 Run: `python -m tests.support.faults.worker_process PROXY_URL [hurry]`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Builds the worker processes of the fault matrix and the explorer, whose requests name the calling activity."""
 
-from __future__ import annotations
-
 import os
 import sys
 from pathlib import Path

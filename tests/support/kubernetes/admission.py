@@ -1,7 +1,5 @@
 """Creates a ValidatingAdmissionPolicy, as the owner of an admin cluster might."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from lab.kube_client import KubeClient

@@ -1,7 +1,5 @@
 """Reads the audit log of a lab's API server, for the requests of one client."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import dataclass
 from datetime import datetime

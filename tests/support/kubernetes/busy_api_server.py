@@ -1,7 +1,5 @@
 """Makes the API server reject the requests of one user as too many."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress

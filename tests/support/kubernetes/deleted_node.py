@@ -1,7 +1,5 @@
 """Deletes a Node whose machine was lost without a drain."""
 
-from __future__ import annotations
-
 from replace_etcd.kubernetes.cluster import NODE, POD, AdminCluster
 
 

@@ -1,7 +1,5 @@
 """Etcd StatefulSets whose pods a test declares Ready or not, without a scheduler, a kubelet or a process."""
 
-from __future__ import annotations
-
 import asyncio
 import copy
 from collections.abc import Collection, Sequence

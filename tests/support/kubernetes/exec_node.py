@@ -1,7 +1,5 @@
 """A Node whose exec requests the API server forwards to a minimal node agent."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 
 import pytest

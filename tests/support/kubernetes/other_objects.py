@@ -1,7 +1,5 @@
 """Creates objects of other tenants in the admin cluster, for tests of the preflight."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress

@@ -1,7 +1,5 @@
 """Reads the record and the node of an `ActivityHarness`, and changes them between steps."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from replace_etcd.kubernetes.cluster import CONFIG_MAP, NAMESPACE, NODE

@@ -1,7 +1,5 @@
 """The commands with which a person replaces a member by hand: kubectl against a lab."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -4,8 +4,6 @@ The control plane is the real one, and the simulated one only on a machine witho
 loopback. The only nodes are those that a test creates.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import AsyncIterator, Iterator

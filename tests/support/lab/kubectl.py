@@ -1,7 +1,5 @@
 """kubectl, run against a control plane of these tests."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

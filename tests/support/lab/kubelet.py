@@ -4,8 +4,6 @@ A test changes the reports (`unready`, `hung`) to imitate a failed member; the A
 difference. It works with both control planes.
 """
 
-from __future__ import annotations
-
 import asyncio
 from datetime import UTC, datetime
 from types import TracebackType

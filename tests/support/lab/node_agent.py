@@ -4,8 +4,6 @@ It speaks `v4.channel.k8s.io` and `v5.channel.k8s.io`. The lab's own node agent 
 one only gives both API servers the same endpoint to proxy to.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import ssl

@@ -1,7 +1,5 @@
 """A plain client for exec through the API server: a WebSocket with channels."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

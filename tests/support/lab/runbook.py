@@ -1,7 +1,5 @@
 """Carries out the runbook by hand, as it is written or step by step."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """A Kubernetes client for one test's namespace: it creates objects there and waits for their state."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 from collections.abc import Callable, Sequence

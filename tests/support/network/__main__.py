@@ -3,8 +3,6 @@
 CI runs all tests this way: `python -m tests.support.network pytest ...`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import subprocess

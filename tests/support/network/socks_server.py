@@ -1,7 +1,5 @@
 """A SOCKS5 server on loopback, like `ssh -D`, that maps host names known only to it to local ports."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager, suppress

@@ -6,8 +6,6 @@ every address as local and refuses each connection at once. Nothing else is conn
 its loopback.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -1,7 +1,5 @@
 """Runs `deploy/restore/restore.sh` and the related commands as a person would type them."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

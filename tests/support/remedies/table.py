@@ -31,11 +31,11 @@ class Row:
     remedy: str
     """The function that builds the remedy, named as in `tests.support.remedies.commands`."""
     check: str
-    produce: Callable[["RowContext"], Awaitable[None]]
+    produce: Callable[[RowContext], Awaitable[None]]
     """The template and the strategy are restored after the row; other changes need `context.undo`."""
     editor: str = ""
     """A sed script that makes the edit that the remedy asks for in `kubectl edit`."""
-    repair: Callable[["RowContext"], Awaitable[None]] | None = None
+    repair: Callable[[RowContext], Awaitable[None]] | None = None
     """Any other action that the remedy's text asks for; it runs before the commands."""
     only_reads: bool = False
     """Whether the commands only show something, so that the plan stays the same."""

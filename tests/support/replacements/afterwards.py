@@ -1,7 +1,5 @@
 """Assertions that must hold after every replacement, whatever its outcome."""
 
-from __future__ import annotations
-
 from replace_etcd.kubernetes.cluster import CONFIG_MAP, NODE, POD
 from tests.support.product import NAMESPACE, ProductHarness
 

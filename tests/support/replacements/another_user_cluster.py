@@ -1,7 +1,5 @@
 """Adds a second user cluster to a lab: a copy of the first one's etcd, with its own volumes."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress

@@ -3,8 +3,6 @@
 The judge of the fault matrix checks the final state, and that of the explorer checks the states in between.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import AsyncIterator

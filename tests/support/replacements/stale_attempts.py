@@ -1,7 +1,5 @@
 """Helpers for tests in which a request or an activity attempt takes effect after the workflow has moved on."""
 
-from __future__ import annotations
-
 import asyncio
 import uuid
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Reads the Prometheus queries of the dashboard and of the alert rules."""
 
-from __future__ import annotations
-
 import json
 import re
 from typing import Any

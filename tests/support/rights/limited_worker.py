@@ -1,7 +1,5 @@
 """A worker identity that has only the rights that a test grants."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from pathlib import Path
 

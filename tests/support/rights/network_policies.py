@@ -5,8 +5,6 @@ other packets are rejected at once, so that nothing waits for a timeout. This mo
 every port, and must run in the namespaces of `lab.namespaces.isolation`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import ctypes
 import json
@@ -92,7 +90,7 @@ def _reached(address: str) -> list[int]:
     for port in PORTS:
         try:
             socket.create_connection((address, port), SECONDS).close()
-        except (ConnectionRefusedError, PermissionError):
+        except ConnectionRefusedError, PermissionError:
             continue
         found.append(port)
     return found

@@ -1,7 +1,5 @@
 """Reads the rights that `deploy/kubernetes/rbac.yaml` grants, and removes single rights for tests."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from copy import deepcopy
 from pathlib import Path

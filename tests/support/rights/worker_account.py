@@ -1,7 +1,5 @@
 """Runs the product with the service account of deploy/kubernetes/rbac.yaml, or of the chart, and no other rights."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import AsyncIterator, Iterable
 from contextlib import asynccontextmanager

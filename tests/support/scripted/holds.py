@@ -1,7 +1,5 @@
 """Helpers for scripted replacements that wait for a person, in a hold or for approval."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

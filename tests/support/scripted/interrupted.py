@@ -1,7 +1,5 @@
 """Scripted results for the janitor's activities: records of interrupted replacements."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from replace_etcd.models.janitor import JanitorAction, RecordsFound, Restored, TakenOver

@@ -1,7 +1,5 @@
 """The expected order of the steps of a replacement, and of their compensations."""
 
-from __future__ import annotations
-
 MAKE_ROOM = [
     "preflight",
     "claim_replacement_record",

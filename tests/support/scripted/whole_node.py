@@ -1,7 +1,5 @@
 """Scripts failed replicas in several user clusters, and runs a worker that replaces them."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 

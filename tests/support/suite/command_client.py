@@ -4,8 +4,6 @@ It passes its arguments, environment and streams to `command_server.py`. Dozens 
 almost nothing.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import signal

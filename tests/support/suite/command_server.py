@@ -5,8 +5,6 @@ environment, streams, signals and exit code. One server starts `replace-etcd`, `
 that need the installed program start it themselves.
 """
 
-from __future__ import annotations
-
 import gc
 import json
 import os

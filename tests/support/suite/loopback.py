@@ -5,8 +5,6 @@ tests start are not covered here; CI watches those (tests/support/network). The 
 its networks are unreachable from this process, so a packet to them would leave the machine.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Generator
 from ipaddress import IPv6Address, ip_address

@@ -4,8 +4,6 @@ A test whose needs this machine does not meet is deselected. The summary says wh
 never hides what it left out. `make test` works without any of these.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import shutil

@@ -1,7 +1,5 @@
 """Starts the janitor for one user cluster, as the command line does."""
 
-from __future__ import annotations
-
 import asyncio
 
 from temporalio.client import Client

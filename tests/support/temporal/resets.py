@@ -1,7 +1,5 @@
 """Resets runs as `temporal workflow reset` does: the run ends, and a new run continues from an earlier task."""
 
-from __future__ import annotations
-
 import uuid
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Sends the API requests that Hypothesis generates from the API's OpenAPI description."""
 
-from __future__ import annotations
-
 import time
 import unittest
 from collections import Counter

@@ -1,7 +1,5 @@
 """One API for two admin clusters, each with a user cluster of the same name; no worker picks up the runs."""
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 import json

@@ -1,7 +1,5 @@
 """Groups of alerts as Alertmanager sends them with the rules of etcd-mixin and kube-prometheus-stack."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections import Counter

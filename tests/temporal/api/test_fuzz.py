@@ -3,8 +3,6 @@
 Schemathesis generates the requests.
 """
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """The middleware: authentication, rate limits, limits of the body, and one format for all errors."""
 
-from __future__ import annotations
-
 import asyncio
 import uuid
 from collections.abc import AsyncIterator, Iterator

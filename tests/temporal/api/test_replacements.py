@@ -1,7 +1,5 @@
 """`/v1/replacements`: starting, following and answering replacements, with a real Temporal and the real workflow."""
 
-from __future__ import annotations
-
 import asyncio
 import html
 import re

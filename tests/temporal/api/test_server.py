@@ -1,7 +1,5 @@
 """`replace-etcd api` as a process: TLS, client certificates, graceful shutdown, and errors at startup."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import ssl

@@ -1,7 +1,5 @@
 """Starting a replacement through Temporal's own HTTP API, with the curl commands of docs/team/temporal-clients.md."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

@@ -1,7 +1,5 @@
 """The webhooks, with recorded notifications of Alertmanager 0.25.0 and the events that PagerDuty documents."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import hmac

@@ -1,7 +1,5 @@
 """`approve`, `decline`, `resolve`, `abort`, `confirm-node-down`: each answer is accepted, or refused with a message."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from contextlib import suppress

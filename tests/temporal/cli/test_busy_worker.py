@@ -1,7 +1,5 @@
 """A busy worker with one activity slot: which steps get priority, and what a waiting user is shown."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

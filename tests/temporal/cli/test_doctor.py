@@ -1,7 +1,5 @@
 """`replace-etcd doctor`: the command checks Temporal, a worker checks the rest, and a missing worker fails fast."""
 
-from __future__ import annotations
-
 from temporalio.client import Client
 
 from replace_etcd.models.doctor import DoctorResult

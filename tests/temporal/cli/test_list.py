@@ -1,7 +1,5 @@
 """`replace-etcd list` and shell completion, which query Temporal's visibility store with escaped filter values."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """`replace-etcd start`: the request that is sent, refusals, and exit codes."""
 
-from __future__ import annotations
-
 import asyncio
 import signal
 from contextlib import suppress

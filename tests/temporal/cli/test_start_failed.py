@@ -1,7 +1,5 @@
 """`replace-etcd start` and `plan` for every failed replica of a node."""
 
-from __future__ import annotations
-
 import asyncio
 import uuid
 from typing import Any

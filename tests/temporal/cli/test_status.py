@@ -1,7 +1,5 @@
 """`replace-etcd status`: the progress of a replacement, with and without a worker, and its outcome."""
 
-from __future__ import annotations
-
 import asyncio
 from datetime import timedelta
 

@@ -1,7 +1,5 @@
 """`replace-etcd take-over`: takes over the record of a run that Temporal does not know, and refuses an active run."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """`replace-etcd watch`: shows all steps of a run that started earlier, and exits with the code of the outcome."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """Takes the screenshots of the Web UI in docs/images/ from a replacement in a lab; run by `make screenshots`."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 

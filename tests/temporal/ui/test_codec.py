@@ -1,7 +1,5 @@
 """The Web UI shows decrypted payloads only to a browser that is signed in to the API's codec server."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """The Web UI reads like the runbook, and starts a replacement with the JSON of docs/team/temporal-clients.md."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

@@ -1,7 +1,5 @@
 """Discovery lists the etcd StatefulSets that the worker may read, and reports missing permissions."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from datetime import UTC, datetime
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """The survey step: what it reads from Kubernetes, and which members it queries directly."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import AsyncIterator
 from types import SimpleNamespace

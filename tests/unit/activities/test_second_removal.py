@@ -1,7 +1,5 @@
 """How the preflight resumes a replacement whose new member failed too, and needed a second removal."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

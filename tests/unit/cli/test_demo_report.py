@@ -1,7 +1,5 @@
 """The demo's checks: a successful replacement passes, and each defect fails with its own message."""
 
-from __future__ import annotations
-
 import io
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Each error is one message that names the problem and the remedy, never a traceback."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """A command cleans up and exits with the right code after success, an error or a signal."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

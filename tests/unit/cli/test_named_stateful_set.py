@@ -1,7 +1,5 @@
 """A StatefulSet that a command, a request to the API or an alert names is in the request that Temporal gets."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Help and completion, which connect to nothing: they start quickly, and option values match the models."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """A request contains only the fields that were given, and its workflow id prevents a second replacement."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Progress output: a log and a terminal get the same lines, and a terminal also gets a live status line."""
 
-from __future__ import annotations
-
 import io
 import re
 from datetime import UTC, datetime, timedelta

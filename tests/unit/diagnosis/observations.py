@@ -83,7 +83,9 @@ def observation(fates, beyond=None, alarm=None):
     objects = of_objects(deepcopy(ex.STATEFUL_SET).with_fields({"spec": spec}), "etcd", ConfigMaps(), {})
     former = [MemberEvidence(name, "etcd", None, claims=claims) for name in names[len(fates) :]]
     former *= beyond == "with claim"
-    observed = replace(objects, members=[*map(member, range(len(fates)), fates)], now=ex.NOW, etcdctl=ACCESS)
+    observed = replace(
+        objects, members=[*map(member, range(len(fates)), fates, strict=True)], now=ex.NOW, etcdctl=ACCESS
+    )
     if not has_leader:  # a member that leads itself lists only itself
         alone = [
             Member(id=each.member_id, name=pod, peer_urls=[]) for pod, each in observed.following.items()

@@ -1,7 +1,5 @@
 """The description of an etcd, including who adds a new member, is derived from its StatefulSet alone."""
 
-from __future__ import annotations
-
 import pytest
 
 from replace_etcd.kubernetes.objects import ConfigMap, Pod, StatefulSet

@@ -1,7 +1,5 @@
 """The progress that a drain and a learner's catch-up report in their heartbeats."""
 
-from __future__ import annotations
-
 import asyncio
 from types import SimpleNamespace
 from typing import Any

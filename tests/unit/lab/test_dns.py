@@ -1,7 +1,5 @@
 """The DNS server's answers, byte by byte: etcd's own resolver is not a forgiving client."""
 
-from __future__ import annotations
-
 import struct
 
 import pytest

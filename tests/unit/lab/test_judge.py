@@ -1,7 +1,5 @@
 """The judge reports what went wrong, and nothing else: good and bad scenarios, without an etcd."""
 
-from __future__ import annotations
-
 from lab.judge import Presence, Sighting, judge, lost_anywhere, lost_writes, restarts, seconds_without
 from lab.models import ClientHarm, Judgement
 

@@ -1,7 +1,5 @@
 """The kubelet's pure rules: back-off, references in arguments, phases and container states."""
 
-from __future__ import annotations
-
 import datetime
 from itertools import pairwise
 from typing import Any

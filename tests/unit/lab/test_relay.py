@@ -1,7 +1,5 @@
 """What a client sees of an API server inside the lab is what it would see without the relay between them."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import struct

@@ -1,7 +1,5 @@
 """The writers' ledger: which writes count as acknowledged, and the longest gap between acknowledgements."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """The computation of the metrics, and the alert rules, the dashboard and the documentation that use them."""
 
-from __future__ import annotations
-
 import re
 import shlex
 import shutil

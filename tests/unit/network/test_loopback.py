@@ -1,7 +1,5 @@
 """The audit hook that blocks external connections from test processes. The tests only raise audit events."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """What the Helm chart and the Kustomize base grant: the preflight's permissions, less those that are switched off."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

@@ -1,7 +1,5 @@
 """The PodDisruptionBudget of the etcd pods is found by its configured name, or by its selector."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The preflight finds the StatefulSet, and refuses at once if an operator replaces its members, naming the operator."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 from types import SimpleNamespace
 from typing import Any

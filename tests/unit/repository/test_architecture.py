@@ -1,7 +1,5 @@
 """The rules of docs/contributors/architecture.md that import-linter cannot check."""
 
-from __future__ import annotations
-
 import ast
 import re
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The survey's result for an etcd cluster, derived from the state of its pods and nodes."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """`doctor` reports the members' health from the same evidence as the preflight, and only warns about failures."""
 
-from __future__ import annotations
-
 from collections import Counter
 from copy import deepcopy
 

@@ -1,7 +1,5 @@
 """The page of a replacement in the Web UI: the pending question comes first, with commands that can be pasted."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 
 import pytest

@@ -1,7 +1,5 @@
 """Callers that send a worker the same query at the same time share one run."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from temporalio.common import WorkflowIDConflictPolicy

@@ -8,8 +8,6 @@ changes; a node without any condition loses its initial taint, and is schedulabl
 if no node is ready, no pod is evicted.
 """
 
-from __future__ import annotations
-
 from lab.control_plane.simulated.cluster import Cluster
 from lab.control_plane.simulated.controllers.base import Controller
 from lab.control_plane.simulated.controllers.custom_resources import CustomResourceController

@@ -3,8 +3,6 @@
 A failed sync is retried. A sync can return a delay after which its key is queued again, to handle timeouts.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from abc import ABC, abstractmethod

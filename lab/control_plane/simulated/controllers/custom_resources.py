@@ -1,7 +1,5 @@
 """CustomResourceDefinitions: a kind is served from the moment its definition is stored, like any other."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any
 

@@ -4,8 +4,6 @@ Healthy means Ready, whatever the application's state. `maxUnavailable` and perc
 scale of the pods' controllers, a whole number of `minAvailable` against the pods that are there.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable
 from typing import Any

@@ -4,8 +4,6 @@ Background is the default; Foreground keeps the owner until its dependents that 
 takes the reference away from the dependents instead.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable
 from typing import Any
@@ -129,7 +127,7 @@ class GarbageCollector(Controller):
             self.cluster.change(
                 resource, owner, lambda draft: draft["metadata"]["finalizers"].remove(finalizer)
             )
-        except (StatusError, ValueError):
+        except StatusError, ValueError:
             return  # the finalizer has already been removed
 
     def _dependents(self, uid: str) -> list[tuple[Resource, Json]]:

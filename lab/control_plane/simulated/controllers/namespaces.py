@@ -1,7 +1,5 @@
 """The namespace controller: a deleted namespace stays Terminating until all its objects are gone."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import Any
 

@@ -4,8 +4,6 @@ A node whose lease is not renewed becomes Unknown and is tainted, and its pods b
 node may still be running; the controller cannot know.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any
 

@@ -4,8 +4,6 @@ The order matters, since only the first filter that rejects a node is reported. 
 lab guarantees no resources.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from functools import cached_property
 from typing import Any

@@ -1,7 +1,5 @@
 """Records the controllers' Events. A repeated Event increments the count of the existing Event."""
 
-from __future__ import annotations
-
 import time
 from typing import Any
 

@@ -4,8 +4,6 @@ A template that is reverted to earlier content reuses the earlier revision, with
 were never restarted match the template again once an edit is rolled back.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 from typing import Any

@@ -6,8 +6,6 @@ conflicting pod, as with the real scheduler's queueing hints. Otherwise every co
 pods (https://kubernetes.io/docs/concepts/scheduling-eviction/scheduling-framework/#queueinghint).
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable
 from typing import Any

@@ -4,8 +4,6 @@ The revision is where a rollout goes wrong: without `rollingUpdate` a pod is cre
 while its ordinal is below `status.currentReplicas`; with it, while its ordinal is below the partition.
 """
 
-from __future__ import annotations
-
 import copy
 import re
 from typing import Any

@@ -5,8 +5,6 @@ blocks all higher ordinals, and missing pods among them are not created. A rollo
 ignores PodDisruptionBudgets and the application's health, and waits only for Ready.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import Any

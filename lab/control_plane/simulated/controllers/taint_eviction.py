@@ -4,8 +4,6 @@ This controller marks the pods of an unreachable node for deletion after 300 s, 
 The pods stay Terminating, since no kubelet confirms the deletion.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterable
 from typing import Any

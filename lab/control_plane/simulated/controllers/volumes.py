@@ -4,8 +4,6 @@ A claim is bound to the volume that is reserved for it, or else to the smallest 
 deletion of a claim that a pod uses, or of a volume that is bound to a claim, completes only once it is unused.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from typing import Any

@@ -4,8 +4,6 @@ An actor does it, waits as long as the fault lasts, and takes it back, also when
 fault is lifted.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Coroutine
 from typing import TYPE_CHECKING, Any
 

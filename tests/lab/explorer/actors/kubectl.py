@@ -1,7 +1,5 @@
 """Somebody else's kubectl in the middle. It goes straight to the API server, as a person's does."""
 
-from __future__ import annotations
-
 from lab.fixture.names import DISRUPTION_BUDGET, STATEFUL_SET
 from lab.kube_client import ApiError, Json
 from replace_etcd.kubernetes.objects import Pod

@@ -1,7 +1,5 @@
 """What people and programs say to Temporal at the wrong moment: cancel, abort, terminate, reset, start once more."""
 
-from __future__ import annotations
-
 from temporalio.api.enums.v1 import EventType
 from temporalio.client import WorkflowHandle
 from temporalio.exceptions import WorkflowAlreadyStartedError

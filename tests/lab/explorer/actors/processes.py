@@ -1,7 +1,5 @@
 """Workers, Temporal, the API server and node agents: killed, paused, and back after a while."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Collection
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """A survivor is hurt, one at a time and not for good: its process, its link, its way to one other."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 

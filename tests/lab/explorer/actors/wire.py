@@ -1,7 +1,5 @@
 """The wire between workers and API server: errors, resets, lost answers, latency, dropped execs, late requests."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """A whole lab for the folder; the tests here meet real processes behind the API."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Iterator
 from contextlib import AsyncExitStack

@@ -1,7 +1,5 @@
 """Pods for tests: what runs in them, and the questions that tests ask about their status."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from tests.support.lab.scratch_namespace import ScratchNamespace

@@ -1,7 +1,5 @@
 """A node whose agent dies: its pods run on, unseen."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 

@@ -1,7 +1,5 @@
 """What a container sees: its own root, processes, network, names, volumes and variables."""
 
-from __future__ import annotations
-
 import pytest
 
 from lab.client import LabClient

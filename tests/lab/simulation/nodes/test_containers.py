@@ -1,7 +1,5 @@
 """What is around a container: init containers, probes that restart it, variables and files by reference."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Exec, as a client sees it: the Status on channel 3 is the only sign of a finished command."""
 
-from __future__ import annotations
-
 import asyncio
 
 import aiohttp

@@ -1,7 +1,5 @@
 """Each fault takes effect before it is reported, shows as it does on a real cluster, and costs one member only."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from pathlib import Path

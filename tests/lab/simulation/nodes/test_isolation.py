@@ -1,7 +1,5 @@
 """A lab leaves the host as it found it, however it ends, and two of them do not meet."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

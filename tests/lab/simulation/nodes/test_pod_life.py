@@ -1,7 +1,5 @@
 """A pod's life on a node: start, crash loop, readiness, deletion with grace."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from typing import Any

@@ -1,7 +1,5 @@
 """The runbook done by hand with kubectl goes right and wrong as it did on a real cluster."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager
 from pathlib import Path
