@@ -5,6 +5,7 @@ result, the accepted answers, and the end.
 """
 
 import json
+import warnings
 from collections.abc import Iterator
 from datetime import UTC, datetime
 from typing import Any
@@ -52,7 +53,9 @@ def events_of(text: str, encryption: Encryption | None = None) -> list[AuditEven
 def history_from(text: str, encryption: Encryption | None = None) -> WorkflowHistory:
     """Parse and decrypt the exported history of a run for one etcd; raises `InvalidHistory`."""
     try:
-        history = WorkflowHistory.from_json("", text)
+        # protobuf reads standard Base64 with the URL-safe decoder, which accepts it with a warning.
+        with warnings.catch_warnings(action="ignore", category=FutureWarning):
+            history = WorkflowHistory.from_json("", text)
     except (ParseError, ValueError, KeyError, TypeError) as error:
         raise InvalidHistory(
             f"is not an exported history: {str(error).splitlines()[0]}; export one with:"

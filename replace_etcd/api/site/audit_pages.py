@@ -39,9 +39,9 @@ class PageQuery(ListQuery):
 
     @field_validator("until", mode="before")
     @classmethod
-    def _include_last_day(cls, until: str) -> str:
+    def _include_last_day(cls, until: Any) -> Any:
         """The form asks for a last day, and that day ends at the next midnight."""
-        if re.fullmatch(r"\d{4}-\d\d-\d\d", until):
+        if isinstance(until, str) and re.fullmatch(r"\d{4}-\d\d-\d\d", until):
             with suppress(ValueError, OverflowError):  # the field's type refuses an invalid date
                 return f"{date.fromisoformat(until) + timedelta(days=1)}T00:00"
         return until

@@ -10,16 +10,17 @@ sends requests to the Pod, and it never starts a member.
 
 import posixpath
 from collections.abc import AsyncIterator, Iterator
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 
-from replace_etcd.kubernetes.cluster import CLAIM, NODE, POD, Condition
+from replace_etcd.kubernetes.cluster import CLAIM, JOB, NODE, POD, Condition
+from replace_etcd.kubernetes.drill_pod import is_of_drill
 from replace_etcd.kubernetes.objects import Container, ContainerStatus, Object, Pod, Termination
 from replace_etcd.kubernetes.pods import lifecycle
 from replace_etcd.kubernetes.pods.copied_fields import container_of_trial, spec_of_trial
 from replace_etcd.kubernetes.pods.lifecycle import NOT_CREATED, NOT_PULLED
 from replace_etcd.kubernetes.pods.utility_pod import mounts_data, pod_manifest, unused_probes, utility_pod
 from replace_etcd.kubernetes.shapes.pod_template import owner_reference
-from replace_etcd.models.errors import NotStarted
+from replace_etcd.models.errors import Conflict, Forbidden, NotStarted
 from replace_etcd.models.recovery import Target
 from replace_etcd.models.target import UNSEEN, ReplacementTarget
 from replace_etcd.runtime.read_time import seconds_to_read
@@ -98,6 +99,17 @@ async def delete_left_over(tools: Toolbox, name: str, namespace: str) -> None:
     left = await tools.cluster.get(POD, name, namespace)
     if left is not None and is_trial(left):
         await lifecycle.discard(tools, left)
+
+
+async def delete_left_over_and_drill(tools: Toolbox, namespace: str) -> None:
+    """Delete a trial Pod that was left behind, and a drill's Pods. The drill gives way once its Job is gone."""
+    for pod in await tools.cluster.find(POD, namespace, labels=LABEL):
+        for job in pod.owners if is_of_drill(pod) else ():
+            with suppress(Conflict, Forbidden):  # the drill also gives way to the record
+                await tools.cluster.delete(JOB, job.name, namespace, uid=job.uid)
+        if is_of_drill(pod) or pod.name == trial_pod_name(tools.settings):
+            with suppress(Conflict):
+                await lifecycle.discard(tools, pod)
 
 
 @asynccontextmanager

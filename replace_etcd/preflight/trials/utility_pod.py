@@ -1,10 +1,8 @@
 """Tries the utility Pod's image and the failed member's volume in a short-lived trial Pod."""
 
 import posixpath
-from contextlib import suppress
 
-from replace_etcd.kubernetes.cluster import JOB, POD, CommandResult, ReadOnly
-from replace_etcd.kubernetes.drill_pod import is_of_drill
+from replace_etcd.kubernetes.cluster import CommandResult, ReadOnly
 from replace_etcd.kubernetes.objects import NotFound, Pod
 from replace_etcd.kubernetes.pods import lifecycle, trial_pod
 from replace_etcd.kubernetes.pods.utility_pod import (
@@ -17,7 +15,7 @@ from replace_etcd.kubernetes.pods.utility_pod import (
 from replace_etcd.kubernetes.pods.volume_contents import VolumeContents, contents_command
 from replace_etcd.kubernetes.pods.wipe import TOOLS
 from replace_etcd.kubernetes.shapes.data_directory import data_directory_in_container, locate_data
-from replace_etcd.models.errors import Conflict, Forbidden, ReplacementError
+from replace_etcd.models.errors import ReplacementError
 from replace_etcd.models.plan import Check, any_refusal
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.preflight import history
@@ -34,15 +32,9 @@ FIND_TOOLS = 'for tool; do command -v "$tool" >/dev/null || echo "$tool"; done'
 async def delete_left_over_trial(tools: Toolbox, namespace: str) -> None:
     """Delete an earlier attempt's trial Pod, which later checks would report as a foreign user of the volume.
 
-    Also end a drill, whose Pod may use up the quota. The drill gives way once its Job is gone.
+    Also end a drill, whose Pod may use up the quota.
     """
-    for pod in await tools.cluster.find(POD, namespace, labels=trial_pod.LABEL):
-        for job in pod.owners if is_of_drill(pod) else ():
-            with suppress(Conflict, Forbidden):  # the drill also gives way to the record
-                await tools.cluster.delete(JOB, job.name, namespace, uid=job.uid)
-        if is_of_drill(pod) or pod.name == trial_pod.trial_pod_name(tools.settings):
-            with suppress(Conflict):
-                await lifecycle.discard(tools, pod)
+    await trial_pod.delete_left_over_and_drill(tools, namespace)
 
 
 async def try_utility_pod(tools: Toolbox, target: ReplacementTarget, *, sees_nodes: bool) -> list[Check]:

@@ -31,6 +31,7 @@ from replace_etcd.etcd.etcdctl import ENDPOINT_STATUS, etcdctl
 from replace_etcd.kubernetes.cluster import CommandResult, ReadOnly, Sink
 from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.kubernetes.pods import kept_data
+from replace_etcd.kubernetes.pods.kept_data import Listed
 from replace_etcd.kubernetes.pods.other_files import split_off_other_files
 from replace_etcd.kubernetes.pods.utility_pod import DATA, SCRATCH, access_in_utility_pod
 from replace_etcd.kubernetes.pods.wipe import DELETE_KEPT_DATA
@@ -582,7 +583,7 @@ class MemberVolume:
         is_inside = self.log.startswith(f"{self.data}/")
         return posixpath.relpath(self.log, self.data) if is_inside else kept_data.DEFAULT_LOG
 
-    async def list_kept(self) -> list[kept_data.Listed]:
+    async def list_kept(self) -> list[Listed]:
         """Return the directories that replacements and recoveries have set aside on this volume."""
         arguments = kept_data.list_arguments(
             self._beside, self.member.pod, self.member.volume, self._inner_log

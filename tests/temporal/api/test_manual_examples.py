@@ -35,8 +35,8 @@ def sample_of(name, word):
 
 def test_every_request_in_the_manual_asks_for_approval():
     blocks = "".join(block for path in MANUAL for block in CODE_BLOCK.findall(path.read_text()))
-    # A recovery always waits, and has no such field.
-    blocks = re.sub(".*--type RecoverEtcd.*", "", blocks.replace("\\\n", ""))
+    # A recovery always waits, and a drill changes nothing. Neither has such a field.
+    blocks = re.sub(".*--type (RecoverEtcd|DrillEtcd).*", "", blocks.replace("\\\n", ""))
     requests = [json.loads(each) for each in re.findall(r'\{"user_cluster":[^{}]*\}', blocks)]
     assert len(requests) >= 5
     assert [each for each in requests if not each.get("require_approval")] == []

@@ -313,7 +313,8 @@ class TestProbes:
 
     async def test_metrics_contain_routes_but_no_names(self, api: Api) -> None:
         for number in range(5):
-            await api.get(f"/v1/replacements/user-cluster-{number}")
+            answer = await api.get(f"/v1/replacements/user-cluster-without-runs-{number}")
+            assert answer.status_code == 404, answer.text
             await api.get(f"/{number}")
         async with api.by("ann") as http:
             await http.request("BREW", "/v1/replacements")

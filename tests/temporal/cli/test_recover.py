@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from replace_etcd.models import kinds
+from replace_etcd.models import changed, kinds
 from replace_etcd.models.notice import paragraphs
 from replace_etcd.models.phase import IRREVERSIBLE, Phase
 from replace_etcd.models.phase_tables import Changes
@@ -26,13 +26,13 @@ from tests.support.waiting import until
 
 QUESTION = "type the StatefulSet's name"
 LATER = datetime.now(UTC) + timedelta(days=1)
-"""The end of the last step, so that its state of etcd is printed without a time."""
+"""The end of the step that has asked etcd, so that the state of etcd is printed without a time."""
 
 
 @pytest.fixture(autouse=True)
 def _recovery(script):
     script_recovery(script)
-    script.answers["delete_recovery_record"] = StepResult(finished_at=LATER)
+    script.answers["verify_recovery"] = changed(script.answers["verify_recovery"], finished_at=LATER)
 
 
 async def test_confirm_approves_and_the_plan_and_the_outcome_are_shown(

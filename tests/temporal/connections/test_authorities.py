@@ -92,7 +92,7 @@ async def renew(url, file, **more):
 
 async def webhook(url, file, monkeypatch):
     monkeypatch.setenv("SSL_CERT_FILE", str(file))
-    await Receivers([Receiver("webhook", url, lambda _: (b"{}", {}))]).send(None, but=[])
+    await Receivers([Receiver("webhook", url, lambda _: (b"{}", {}))]).send(Mock(), but=[])
 
 
 async def collector(url, file, monkeypatch):

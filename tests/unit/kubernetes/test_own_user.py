@@ -13,7 +13,12 @@ from replace_etcd.models.errors import ClusterError, Unreachable
 
 NOT_FOUND = ClusterError(404, "NotFound", "")
 TOKEN = f"a.{base64.urlsafe_b64encode(json.dumps({'sub': 'system:serviceaccount:a:b'}).encode()).decode()}.c"
-CERTIFICATE = trustme.CA().issue_cert(common_name="ann").private_key_and_cert_chain_pem.bytes().decode()
+CERTIFICATE = (
+    trustme.CA()
+    .issue_cert("ann@localhost", common_name="ann")
+    .private_key_and_cert_chain_pem.bytes()
+    .decode()
+)
 
 
 class Server:

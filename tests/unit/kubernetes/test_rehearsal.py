@@ -30,7 +30,7 @@ async def test_the_change_that_an_init_container_has_tried_is_the_reason_of_the_
     monkeypatch.setattr(lifecycle, "delete", AsyncMock())
     monkeypatch.setattr(rehearsal, "report_progress", print)
     with pytest.raises(PreconditionFailed) as raised:
-        await rehearsal.Rehearsal(tools, None, None, TARGET, pod)._run(pod)
+        await rehearsal.Rehearsal(tools, None, None, TARGET, pod).run(pod)
     assert str(raised.value).count("container join runs `etcdctl member remove`") == 1
 
 

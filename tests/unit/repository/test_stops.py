@@ -58,7 +58,7 @@ EXEMPT = {
         "kubernetes/pods/next_volume:_delete",
         "recovery/volumes/pods:_with_image_of_etcd",
         "utility/rehearsal:_delete_pod",
-        "utility/rehearsal:_run",
+        "utility/rehearsal:run",
         "recovery/volumes/pods:mount",
         "utility/pod_of_run:delete_pod_of_run",
     ],
@@ -67,7 +67,7 @@ EXEMPT = {
         "kubernetes/edits/drain:_evict",
     ],
     "the owner deletes the etcd": ["record/letting_go:let_go"],
-    "it is a dry run": ["preflight/trials/evictions:try_eviction"],
+    "it is a dry run": ["drill/cluster:evict", "preflight/trials/evictions:try_eviction"],
 }
 
 
