@@ -107,7 +107,9 @@ def _restarts(member: MemberEvidence, now: datetime) -> Sign:
         return None
     created = (member.pod or Pod()).created_at
     is_of_start = created and at - created < FIRST_STARTS
-    if is_of_start and ended.reason != "OOMKilled":
+    # When a probe ends etcd, the exit code is 0 or that of a signal.
+    has_given_up = 0 < (ended.exit_code or 0) < 128 and ended.reason != "OOMKilled"
+    if is_of_start and has_given_up:
         return None
     how = f"{ended.reason or 'ended'}, exit code {ended.exit_code}"
     return f"has restarted {count} times, last at {ended.finish_timestamp}", how

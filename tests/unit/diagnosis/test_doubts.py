@@ -27,6 +27,11 @@ def restarted(times, seconds):
     return replace(answering(1), pod=pod(running(seconds), ended, restarts=times))
 
 
+def restarted_in_new_pod(exit_code):
+    ended, metadata = {"exitCode": exit_code, "finishedAt": ago(70)}, {"creationTimestamp": ago(130)}
+    return replace(answering(1), pod=pod(running(60), ended, restarts=3, metadata=metadata))
+
+
 def logging(text):
     return replace(answering(1), logs=Logs(text))
 
@@ -42,6 +47,7 @@ def logging(text):
         ([logging(SLOW * 3)], "etcd-1 has a slow disk (`slow fdatasync`, 3 times)"),
         ([logging(SLOW_IN_3_4 * 3)], "etcd-1 has a slow disk (`sync duration of 2.1s"),
         ([restarted(4, 60)], "(OOMKilled, exit code 137)"),
+        *(([restarted_in_new_pod(code)], "etcd-1 has restarted 3 times") for code in (0, 137, 143)),
     ],
 )
 def test_a_member_that_serves_is_named_with_the_evidence_and_is_not_replaced(members, words):
@@ -59,15 +65,7 @@ def test_a_member_that_serves_is_named_with_the_evidence_and_is_not_replaced(mem
         logging(SLOW),
         logging(line("warn", "apply request took too long", "key slow fdatasync") * 3),
         restarted(1, 60),
-        replace(
-            answering(1),
-            pod=pod(
-                running(60),
-                {"exitCode": 1, "finishedAt": ago(70)},
-                restarts=3,
-                metadata={"creationTimestamp": ago(130)},
-            ),
-        ),
+        restarted_in_new_pod(1),
         restarted(40, 3600),
     ],
 )
