@@ -153,7 +153,7 @@ async def fill_with_live_data(own):
     "release",
     ["", pytest.param("3.5", marks=[pytest.mark.tier("all"), pytest.mark.needs("etcd-3.5")])],
 )
-@carries_out("diagnosis.advice.combined.remedy_to_run_repair", "survey.direct.next_step")
+@carries_out("diagnosis.advice.combined.remedy_to_run_repair")
 @pytest.mark.kept_lab
 async def test_a_full_database(tmp_path, release):
     folders = [each for each in etcd_assets() if each.name.startswith(release)]

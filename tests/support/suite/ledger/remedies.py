@@ -26,6 +26,7 @@ ONLY_READ = (
     "diagnosis.advice.outside_template.dns_pods",
     "drill.members.remedy_to_diagnose",
     "preflight.failed_check.",
+    "survey.direct.next_step",
 )
 """These add a command that shows a pod, a log, a plan, a new diagnosis or whether the API server is ready."""
 NEEDS_CSI = ("diagnosis.advice.outside_template.expansion",)
