@@ -19,7 +19,7 @@ def pages(folder: str, names: str) -> list[str]:
 
 # The build fails for a page that is missing here.
 NAVIGATION = {
-    "Start": ["README", *pages("start", "install tutorial local-mode")],
+    "Start": ["README", *pages("start", "install tutorial local-mode drill")],
     "Symptoms": pages(
         "symptoms",
         """
@@ -34,8 +34,8 @@ NAVIGATION = {
     "For a team": pages(
         "team",
         """
-        install temporal helm kustomize compose permissions restricted-clusters
-        temporal-clients api alerts audit monitoring gitops threat-model secrets
+        install temporal helm kustomize compose gke-on-prem permissions restricted-clusters
+        temporal-clients python api alerts audit monitoring gitops threat-model secrets
         """,
     ),
     "Concepts": pages("concepts", "runbook in-place checks approval snapshot recovery repairs"),
