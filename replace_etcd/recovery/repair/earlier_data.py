@@ -99,11 +99,16 @@ def _check_empty_cluster(
     on_volumes = [*_traces(volumes), *_unsearched(volumes)]
     elsewhere = [*earlier_volumes(observed), *_unused_claims(observed, claims or [])]
     if on_volumes or elsewhere:
-        question = question_about(
-            _advice_to_recover(volumes) if on_volumes else TO_EARLIER_VOLUMES, actions_of(repair.remedy)
-        )
-        evidence = ["the members would form an empty cluster", *on_volumes, *elsewhere]
-        return [Check.refuse(NAME, evidence, question)]
+        to_data = _advice_to_recover(volumes) if on_volumes else TO_EARLIER_VOLUMES
+        if _may_restore(edited_template(observed, repair.edits)):
+            doubt = (
+                "the members have no data, and it is not known whether their start script restores a snapshot"
+            )
+            question = _question_about_script(repair, to_data)
+        else:
+            doubt = "the members would form an empty cluster"
+            question = question_about(to_data, actions_of(repair.remedy))
+        return [Check.refuse(NAME, [doubt, *on_volumes, *elsewhere], question)]
     unread = [fact.what for fact in observed.unread if fact.what in (RELEASED_VOLUMES, NO_TEMPLATES.what)]
     if claims is None:
         unread.append("other claims")
@@ -112,6 +117,20 @@ def _check_empty_cluster(
             Check.warn(NAME, f"the members' volumes have none, but {enumerated(unread)} may not be listed")
         ]
     return [Check.ok(NAME, "the volumes, the claims and the earlier templates are those of a new cluster")]
+
+
+def _may_restore(template: PodTemplate) -> bool:
+    return any("snapshot restore" in " ".join(each.command_line) for each in template.all_containers)
+
+
+def _question_about_script(repair: Repair, to_data: str) -> Remedy:
+    has_changes = repair.edits or repair.suspended or repair.service
+    start = f"{actions_of(repair.remedy)}. Do that {BY_HAND}" if has_changes else "delete the pods"
+    return (
+        Remedy.of("check which snapshot the start script restores")
+        .otherwise(f"if that snapshot is right, or if there is none and you want an empty cluster, {start}")
+        .otherwise(f"for other data, {to_data}")
+    )
 
 
 def _check_earlier_directory(
