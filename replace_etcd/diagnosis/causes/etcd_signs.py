@@ -55,9 +55,7 @@ from replace_etcd.observation.value import MemberEvidence, Observation
 
 START_ANEW = (
     Remedy.of("rename member/ in the data directory of each pod, such as to member.old")
-    .because(
-        "etcd keeps the peer URLs of its first start in that directory, and there are no keys to restore"
-    )
+    .because("etcd keeps the peer URLs of its first start in member/, and there are no keys to restore")
     .then("delete the pods")
 )
 KEEPS_DATA = "a recovery starts each pod with its own data, and restores nothing"

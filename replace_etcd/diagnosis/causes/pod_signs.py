@@ -289,9 +289,7 @@ def unstarted_sidecar(case: Case) -> Evidence | None:
 def init_progress(case: Case) -> Evidence | None:
     """An init container has not been running for long."""
     began = case.container.running_since
-    return (
-        None if init_failure(case) else Evidence(log=init_log(case).log, until=_after(case, began, CREATION))
-    )
+    return None if init_failure(case) else replace(init_log(case), until=_after(case, began, CREATION))
 
 
 def _last_obstacle(case: Case) -> Event | None:

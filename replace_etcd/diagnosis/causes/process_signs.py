@@ -74,6 +74,8 @@ UNKNOWN_SIZE_SECONDS = 600.0
 KILLS = 5
 COMMAND_NOT_RUN = (126, 127)
 """A shell's exit codes for a command that it cannot run or find. The image lacks that command on every volume."""
+HAS_NOT_STARTED = "its start script has not started etcd"
+MAY_HAVE_STARTED = "gives no status, and only its start script has logged"
 ON_THE_SERVER = "if there is no such process, release the lock on the file server"
 _DENIED_PATH = re.compile(r"(/\S+): (?:permission denied|operation not permitted)")
 _WITHOUT_FS_GROUP = ("hostPath", "nfs", "cephfs", "glusterfs", "azureFile")
@@ -477,17 +479,21 @@ def script_error(words: str) -> Sign:
 
 
 def script(case: Case) -> Evidence | None:
-    """The start script has not started etcd: only the script has logged, or nothing has and the port stays closed."""
+    """The start script has not finished: only the script has logged, or nothing has and the port stays closed.
+
+    A script may start etcd with its log elsewhere, so only a closed port shows that etcd has not started.
+    """
+    names = {"progress": HAS_NOT_STARTED if case.is_port_closed else MAY_HAVE_STARTED}
     if case.has_only_script_log:
         lines = last_lines(case.log)
         says_why = case.log.count(lines[-1]) > 1 or lines[-1] == error_of_script(case.log)
         marks = _marks_of_script(case) | (Mark.QUOTES_ERROR if says_why else Mark.NONE)
-        return Evidence(lines[-1], log=lines, marks=marks)
+        return Evidence(lines[-1], log=lines, names=names, marks=marks)
     is_silent = not (case.log or case.member.logs.unread or case.member.container_status.is_ready)
     is_late = case.stage is PodStage.SILENT and case.seconds_running >= STARTUP_SECONDS
     has_no_etcd = is_silent and is_late and case.is_port_closed and isinstance(state_in(case), Down)
     facts = ["it has logged nothing, and its client port is closed"]
-    return Evidence(facts=facts, marks=_marks_of_script(case)) if has_no_etcd else None
+    return Evidence(facts=facts, names=names, marks=_marks_of_script(case)) if has_no_etcd else None
 
 
 def hidden_start(case: Case) -> Evidence | None:

@@ -59,6 +59,7 @@ ONLY_HERE = (
     "They run the same pod template, so the cause may lie in this member's volume or node. A replacement may cure"
     " this, and tries the script before it removes the member."
 )
+IN_SCRIPT = "runs, but {progress}"
 UNRESOLVED = "{symptom}: a host name cannot be resolved"
 NO_PERMISSION = "{symptom}: etcd lacks the permission to access its files"
 OF_A_SOURCE = r'(?P<kind>secret|configmap) "(?P<name>[\w.-]+)" not found'
@@ -498,15 +499,12 @@ TABLE: list[EtcdEntry | Entry] = [
             READ_THE_LOG),
     Entry("no quorum", PodStage.SILENT, peers.missing_quorum, Cause.STARTING, "runs, and waits for a quorum{down}",
           WAITS_FOR_OTHERS, is_waiting=True),
-    Entry("script", PodStage.SILENT, process.young_script, Cause.STARTING,
-          "runs, but its start script has not started etcd",
+    Entry("script", PodStage.SILENT, process.young_script, Cause.STARTING, IN_SCRIPT,
           "wait until the script has started etcd, at most until {deadline}"),
-    Symptom("script without a quorum", PodStage.SILENT, process.script_without_quorum, Cause.UNEXPLAINED,
-            "runs, but its start script has not started etcd"),
-    Symptom("one endless script", PodStage.SILENT, process.script_of_one_member, Cause.UNKNOWN_ERROR,
-            "runs, but its start script has not started etcd", conclusion=ONLY_HERE),
-    Symptom("endless script", PodStage.SILENT, process.script, Cause.CONTAINER,
-            "runs, but its start script has not started etcd",
+    Symptom("script without a quorum", PodStage.SILENT, process.script_without_quorum, Cause.UNEXPLAINED, IN_SCRIPT),
+    Symptom("one endless script", PodStage.SILENT, process.script_of_one_member, Cause.UNKNOWN_ERROR, IN_SCRIPT,
+            conclusion=ONLY_HERE),
+    Symptom("endless script", PodStage.SILENT, process.script, Cause.CONTAINER, IN_SCRIPT,
             "give the start script of container {container} what it waits for, or correct that script",
             change=changes.rollback_of_start, marks=Mark.MAY_EDIT),
     Entry("start", PodStage.SILENT, process.young_process, Cause.STARTING, "has just started, and does not answer yet",

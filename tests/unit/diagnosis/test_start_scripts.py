@@ -9,6 +9,8 @@ from replace_etcd.diagnosis.evidence.clues import NOT_KNOWN, clues_about
 from replace_etcd.diagnosis.evidence.etcd_log import error_of_script
 from replace_etcd.diagnosis.evidence.quoting import LONGEST_QUOTE, quoted
 from replace_etcd.diagnosis.next_action import assess
+from replace_etcd.etcd.command_results import CommandOutcome
+from replace_etcd.models.errors import CommandFailed
 from replace_etcd.models.etcd_diagnosis import ActionKind
 from replace_etcd.observation.value import Logs
 from replace_etcd.runtime.shell_traces import Origin, without_traces
@@ -171,3 +173,23 @@ def test_names_are_not_ruled_out_by_a_trial_of_urls_that_the_member_does_not_dia
     observed = recording.load("short-names-stay-in-the-data")[0]
     assert {each.reach.name for each in observed.peer_trials} == {"REACHED"}
     assert not any("names" in each for each in clues_about(observed).ruled_out)
+
+
+@pytest.mark.parametrize(
+    ("said", "words"),
+    [("connection refused", "has not started etcd"), ("no answer", "only its start script has logged")],
+)
+def test_only_a_closed_port_shows_that_a_script_has_not_started_etcd(said, words):
+    log = "setting up authentication\n"
+    observed = with_scripts(log, pod=ex.pod(ex.running(90), restarts=0))
+    answer = CommandOutcome(error=CommandFailed("etcdctl", 1, f"{said}: context deadline exceeded"))
+    members = [replace(each, answer=answer, logs=Logs(log)) for each in observed.members]
+    assert words in assess(replace(observed, members=members)).summary
+
+
+def test_init_container_that_still_runs_is_quoted():
+    statuses = [{"name": "dns", "state": ex.running(40)}]
+    pod = ex.pod({"waiting": {"reason": "PodInitializing"}}, initContainerStatuses=statuses)
+    pod["spec"]["initContainers"] = [{"name": "dns"}]
+    summary = ex.diagnosed(ex.silent(pod, logs=Logs("no address yet\n"))).summary
+    assert "waits for its init container dns (`no address yet`)" in summary
