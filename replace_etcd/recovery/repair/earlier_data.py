@@ -95,20 +95,21 @@ def _refuse_unsearched(repair: Repair, unsearched: list[str]) -> Check:
 def _check_empty_cluster(
     observed: Observation, repair: Repair, volumes: Mapping[str, Searched], claims: Sequence[Claim] | None
 ) -> list[Check]:
-    """Refuse an empty cluster if a volume has traces or was not searched, or if another volume may have the data."""
+    """Refuse an empty cluster if a volume has traces or was not searched, or if another volume may have the data.
+
+    A start script may restore a snapshot from anywhere, so no plan could say which data the members would have.
+    """
     on_volumes = [*_traces(volumes), *_unsearched(volumes)]
     elsewhere = [*earlier_volumes(observed), *_unused_claims(observed, claims or [])]
-    if on_volumes or elsewhere:
-        to_data = _advice_to_recover(volumes) if on_volumes else TO_EARLIER_VOLUMES
-        if _may_restore(edited_template(observed, repair.edits)):
-            doubt = (
-                "the members have no data, and it is not known whether their start script restores a snapshot"
-            )
-            question = _question_about_script(repair, to_data)
-        else:
-            doubt = "the members would form an empty cluster"
-            question = question_about(to_data, actions_of(repair.remedy))
-        return [Check.refuse(NAME, [doubt, *on_volumes, *elsewhere], question)]
+    signs = [*on_volumes, *elsewhere]
+    to_data = _advice_to_recover(volumes) if on_volumes else TO_EARLIER_VOLUMES
+    if _may_restore(edited_template(observed, repair.edits)):
+        doubt = "the members have no data, and it is not known whether their start script restores a snapshot"
+        question = _question_about_script(repair).otherwise(f"for other data, {to_data}" if signs else "")
+        return [Check.refuse(NAME, [doubt, *signs], question)]
+    if signs:
+        question = question_about(to_data, actions_of(repair.remedy))
+        return [Check.refuse(NAME, ["the members would form an empty cluster", *signs], question)]
     unread = [fact.what for fact in observed.unread if fact.what in (RELEASED_VOLUMES, NO_TEMPLATES.what)]
     if claims is None:
         unread.append("other claims")
@@ -123,13 +124,11 @@ def _may_restore(template: PodTemplate) -> bool:
     return any("snapshot restore" in " ".join(each.command_line) for each in template.all_containers)
 
 
-def _question_about_script(repair: Repair, to_data: str) -> Remedy:
+def _question_about_script(repair: Repair) -> Remedy:
     has_changes = repair.edits or repair.suspended or repair.service
     start = f"{actions_of(repair.remedy)}. Do that {BY_HAND}" if has_changes else "delete the pods"
-    return (
-        Remedy.of("check which snapshot the start script restores")
-        .otherwise(f"if that snapshot is right, or if there is none and you want an empty cluster, {start}")
-        .otherwise(f"for other data, {to_data}")
+    return Remedy.of("check which snapshot the start script restores").otherwise(
+        f"if that snapshot is right, or if there is none and you want an empty cluster, {start}"
     )
 
 
