@@ -58,6 +58,10 @@ OF_WRONG_ENDPOINT = (
     "handshake failed: read tcp",
     "does not look like a TLS handshake",
 )
+OF_MISSING_NAMES = ("doesn't contain any IP SANs", "not valid for any names", "legacy Common Name")
+IF_NO_HOST = (
+    "if etcd's server certificate names no host in subjectAltName, issue it again with the pods' names"
+)
 # Pairs of an error text and its action. The first match wins.
 ACTIONS = (
     *((f"cannot {verb} resource", GRANT_EXEC) for verb in ("get", "create")),
@@ -110,7 +114,8 @@ def remedy_to_ask(said: Collection[str]) -> Remedy:
     if addresses := sorted({*KUBELET.findall(text)}):
         why = "the API server cannot reach that kubelet, but etcd may still run on its node"
         return Remedy.of(f"check the kubelet of the node at {' and at '.join(addresses)}", why=why)
-    return next((Remedy.of(action) for sign, action in ACTIONS if sign in text), FIX_ACCESS)
+    remedy = next((Remedy.of(action) for sign, action in ACTIONS if sign in text), FIX_ACCESS)
+    return remedy.otherwise(IF_NO_HOST) if any(sign in text for sign in OF_MISSING_NAMES) else remedy
 
 
 def remedy_outside_template(

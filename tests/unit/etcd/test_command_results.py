@@ -121,3 +121,8 @@ def test_plain_error_message_is_kept():
 def test_kubelet_that_does_not_answer_is_named_and_no_proxy(address: str) -> None:
     said = f"exec was refused with 500: error dialing backend: dial tcp {address}:10250: connect: connection refused"
     assert remedy_to_ask([said]).action == f"check the kubelet of the node at {address}"
+
+
+def test_certificate_that_may_name_no_host_has_a_remedy_without_a_setting():
+    said = "x509: cannot validate certificate for 127.0.0.1 because it doesn't contain any IP SANs"
+    assert "issue it again with the pods' names" in str(remedy_to_ask([said]))
