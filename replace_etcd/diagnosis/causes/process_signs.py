@@ -404,7 +404,7 @@ def last_line(case: Case) -> Evidence:
         hidden = [f"{HIDDEN} may be a secret; the pod's log has the whole line"] if HIDDEN in error else []
         # A script may pass over an error, and then end for another reason.
         remark = last_remark(lines)
-        later = [f"a later line is {quoted(remark)}"] if error in lines and remark != error else []
+        later = [f"its log also has {quoted(remark)}"] if error in lines and remark != error else []
         facts = [*later, ended, *hidden]
         return Evidence(error, facts, log=lines if error in lines else [error], marks=Mark.QUOTES_ERROR)
     return Evidence(facts=[f"the end of its log has {quoted(last_remark(lines))}", ended], log=lines)

@@ -92,7 +92,7 @@ def test_script_whose_command_is_missing_gets_no_replacement():
 
 def test_last_line_is_quoted_beside_an_error_that_the_script_has_passed_over():
     summary = assess(with_scripts("Error: context deadline exceeded\nthe restore lock is there\n")).summary
-    assert "a later line is `the restore lock is there`" in summary
+    assert "its log also has `the restore lock is there`" in summary
 
 
 def test_fatal_line_of_etcdctl_is_the_error_of_the_script():
