@@ -51,7 +51,7 @@ def test_a_run_of_passing_tests_fails_for_what_did_not_run(tmp_path):
     assert "test_runs_it ran no command" not in run.stdout
     assert "no test has executed renew_lost_volumes\n" in run.stdout
     assert "no test has executed uncordon_node in a rollback\n" in run.stdout
-    assert "no test of this run has carried out survey.direct." in run.stdout
+    assert "no test of this run has carried out diagnosis." in run.stdout
 
 
 def test_a_remedy_that_is_only_declared_does_not_count():
