@@ -37,6 +37,7 @@ from replace_etcd.models.steps import (
 )
 from replace_etcd.models.target import ReplacementTarget, Survivor
 from tests.support.scripted.declared import REPORTING
+from workflows.engine.activities import EARLY_ATTEMPTS, MAXIMUM_RETRY_INTERVAL
 
 TARGET = ReplacementTarget(
     user_cluster="user-cluster-1",
@@ -93,6 +94,15 @@ VOTERS = [
 BACKUP = Backup(manifest={"metadata": {"name": "kube-etcd-pdb"}, "spec": {"minAvailable": 2}})
 BESIDE_THE_STEPS = "look_after_etcd"
 """It has no fixed place among the calls."""
+
+
+def _final_if_overdue(error: ApplicationError) -> ApplicationError:
+    """End the retries after the step's time limit. The time-skipping server now and then loses that limit."""
+    info = activity.info()
+    limit = info.schedule_to_close_timeout
+    if limit and info.attempt > 2 * (EARLY_ATTEMPTS + limit / MAXIMUM_RETRY_INTERVAL):
+        return ApplicationError(error.message, *error.details, type=error.type, non_retryable=True)
+    return error
 
 
 class Script:
@@ -164,7 +174,7 @@ class Script:
         if not is_step:
             return self._hear(name, input)
         if name in self.always:
-            raise self.always[name]
+            raise _final_if_overdue(self.always[name])
         return (await self.answer(name)).model_copy(update={"attempts": activity.info().attempt})
 
     async def answer(self, name):
