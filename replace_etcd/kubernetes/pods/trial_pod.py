@@ -102,7 +102,10 @@ async def delete_left_over(tools: Toolbox, name: str, namespace: str) -> None:
 
 
 async def delete_left_over_and_drill(tools: Toolbox, namespace: str) -> None:
-    """Delete a trial Pod that was left behind, and a drill's Pods. The drill gives way once its Job is gone."""
+    """Delete a trial Pod that was left behind, and a drill's Pods. The drill gives way once its Job is gone.
+
+    The preflight would report the trial Pod as a foreign user of the volume, and a drill's Pod may use up the quota.
+    """
     for pod in await tools.cluster.find(POD, namespace, labels=LABEL):
         for job in pod.owners if is_of_drill(pod) else ():
             with suppress(Conflict, Forbidden):  # the drill also gives way to the record

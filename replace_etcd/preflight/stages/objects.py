@@ -10,6 +10,7 @@ from replace_etcd.kubernetes.edits.disruption_budget import usual_budget_name
 from replace_etcd.kubernetes.edits.scale import is_stopped_by_recovery
 from replace_etcd.kubernetes.fleet_stop import stop_reason
 from replace_etcd.kubernetes.objects import NotFound, StatefulSet
+from replace_etcd.kubernetes.pods.trial_pod import delete_left_over_and_drill
 from replace_etcd.kubernetes.shapes.flag_in_config_map import copy_name
 from replace_etcd.kubernetes.shapes.hosted_etcd import too_few
 from replace_etcd.models.errors import ReplacementError
@@ -37,7 +38,6 @@ from replace_etcd.preflight.procedure import PlannedProcedure
 from replace_etcd.preflight.procedures import choice
 from replace_etcd.preflight.procedures.runbook import PlannedRunbook
 from replace_etcd.preflight.stateful_set.controllers import check_empty_dirs, check_who_replaces
-from replace_etcd.preflight.trials.utility_pod import delete_left_over_trial
 from replace_etcd.record.unfinished_recovery import unfinished_recovery
 from replace_etcd.settings import Settings
 from replace_etcd.steps.step import report_progress
@@ -131,7 +131,7 @@ async def examine_record(attempt: PreflightAttempt) -> Judged[Unfinished]:
 async def _delete_left_over_trial(attempt: PreflightAttempt) -> list[Check]:
     try:
         if not attempt.request.dry_run:
-            await delete_left_over_trial(attempt.tools, attempt.namespace)
+            await delete_left_over_and_drill(attempt.tools, attempt.namespace)
     except ReplacementError as error:
         return [attempt.refusal_for("delete left over trial", error)]
     return []

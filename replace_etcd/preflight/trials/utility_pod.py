@@ -29,14 +29,6 @@ from replace_etcd.steps.toolbox import Toolbox
 FIND_TOOLS = 'for tool; do command -v "$tool" >/dev/null || echo "$tool"; done'
 
 
-async def delete_left_over_trial(tools: Toolbox, namespace: str) -> None:
-    """Delete an earlier attempt's trial Pod, which later checks would report as a foreign user of the volume.
-
-    Also end a drill, whose Pod may use up the quota.
-    """
-    await trial_pod.delete_left_over_and_drill(tools, namespace)
-
-
 async def try_utility_pod(tools: Toolbox, target: ReplacementTarget, *, sees_nodes: bool) -> list[Check]:
     """Try the image and the wipe. The utility Pod repeats both, so an inconclusive trial is no reason to refuse."""
     image = target.utility_image or tools.settings.utility_image

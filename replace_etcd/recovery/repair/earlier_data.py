@@ -104,7 +104,7 @@ def _check_empty_cluster(
     signs = [*on_volumes, *elsewhere]
     to_data = _advice_to_recover(volumes) if on_volumes else TO_EARLIER_VOLUMES
     if _may_restore(edited_template(observed, repair.edits)):
-        doubt = "the members have no data, and it is not known whether their start script restores a snapshot"
+        doubt = "no member's data was found, and it is not known whether the start script restores a snapshot"
         question = _question_about_script(repair).otherwise(f"for other data, {to_data}" if signs else "")
         return [Check.refuse(NAME, [doubt, *signs], question)]
     if signs:

@@ -9,9 +9,9 @@ from replace_etcd.kubernetes.cluster import CONFIG_MAP, JOB, NODE, POD
 from replace_etcd.kubernetes.drill_pod import JOB_NAME, drill_pod
 from replace_etcd.kubernetes.edits.drain import drain_verdicts
 from replace_etcd.kubernetes.objects import Pod
+from replace_etcd.kubernetes.pods.trial_pod import delete_left_over_and_drill
 from replace_etcd.kubernetes.pods.utility_pod import uses_data
 from replace_etcd.models.errors import Forbidden, NotTried, PreconditionFailed
-from replace_etcd.preflight.trials.utility_pod import delete_left_over_trial
 from replace_etcd.settings import Settings
 from tests.support.scripted.script import TARGET
 from tests.unit.wiring.memory_cluster import MemoryCluster
@@ -126,7 +126,7 @@ async def test_no_pod_is_created_once_a_run_has_a_record(tools, client, suffix):
 
 async def test_the_preflight_of_a_replacement_ends_the_drill(tools, client):
     await client.create(POD, OURS, NAMESPACE)
-    await delete_left_over_trial(tools, NAMESPACE)
+    await delete_left_over_and_drill(tools, NAMESPACE)
     assert tools.cluster.objects == {}
     with pytest.raises(Interrupted, match="is deleted"):
         await client.renew()
