@@ -53,9 +53,9 @@ class RecoverEtcd(RunWorkflow):
         state_format()
         self._run.report.begin(accept(RecoveryRequest, submitted))
         self.listen()
-        return await self._carry_out(self._recover)
+        return await self._carry_out(self._recover, take_up=self._recover)
 
-    async def _recover(self, unfinished: ResetExamined | None) -> ReplacementResult:
+    async def _recover(self, unfinished: ResetExamined | None = None) -> ReplacementResult:
         """Run one whole recovery. After a reset of the workflow, `unfinished` says what the record shows."""
         run = self._run
         try:

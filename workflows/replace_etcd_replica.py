@@ -1,59 +1,46 @@
-"""`ReplaceEtcdReplica`: plan, wait for approval, run a procedure, and roll back or hold when a step fails.
+"""`ReplaceEtcdReplica`, a saga: plan, approve, run the procedure, and on a failure compensate or hold.
+
+The plan chooses the procedure: `replacement/runbook.py` or `replacement/in_place.py`. Each file has its steps in their
+order, and below them their compensations, such as those of the PodDisruptionBudget and of `--initial-cluster-state`.
 
 The point of no return is the removal of the member. Before it, a failure or a stop rolls back. After it, the run leaves
 a safe state and holds. After `retry`, the run plans again and repeats its procedure, which skips what is done.
-
-The procedures are `replacement/in_place.py` and `runbook.py`. The updates and signals are in `engine/answers.py`.
 """
 
-from collections.abc import Iterator
-from contextlib import contextmanager
-from functools import partial
+from collections.abc import Sequence
 from typing import Any
 
 from temporalio import workflow
 
-from workflows.engine.activities import start
 from workflows.engine.answers import accept
-from workflows.engine.errors import Halted, StepFailed, Stopped
+from workflows.engine.errors import StepFailed, Stopped
 from workflows.engine.format import state_format
 from workflows.engine.run import RunWorkflow
 from workflows.replacement import planning
 from workflows.replacement.parent import Parent
 from workflows.replacement.procedures import PROCEDURES
 from workflows.replacement.run import Run
-from workflows.replacement.whole_etcd import release_deleted_etcd, watchdog_of_etcd
+from workflows.replacement.watchdogs import watchdogs
 
 with workflow.unsafe.imports_passed_through():
-    from activities.node import NodeActivities as Node
     from activities.record import RecordActivities as Record
     from replace_etcd.models import kinds
     from replace_etcd.models.failed_replicas import ApprovedPlan
     from replace_etcd.models.failure import Failure
-    from replace_etcd.models.phase import REVERSIBLE
     from replace_etcd.models.request import ReplacementRequest
     from replace_etcd.models.reset import ResetExamined
     from replace_etcd.models.result import Outcome, ReplacementResult
-    from replace_etcd.models.steps import WatchdogInput
-
-REMOVAL_FORGOTTEN = "RemovalForgotten"
-"""The error of a step if the workflow was reset to a point before a removal that has already happened."""
-VOLUME_IS_LOST = ("UtilityPodGone", "VolumeTaken")
-"""The errors of a step if the utility Pod is gone, or another pod has mounted the failed member's volume."""
-MAX_UTILITY_POD_RECREATIONS = 3
-"""Recreate the utility Pod at most this often after it was deleted or lost its volume, then fail the step."""
 
 
 @workflow.defn(name=kinds.REPLACEMENT.workflow_type)
 class ReplaceEtcdReplica(RunWorkflow):
-    """Replaces one failed etcd replica of one user cluster."""
+    """Replaces one failed etcd replica of one user cluster. `RunWorkflow` takes answers, and notices resets."""
 
     CLAIM = Record.claim_replacement_record.__name__
 
     def __init__(self) -> None:
-        self._run = Run(PROCEDURES, self._confirm_plan)
+        self._run = Run(PROCEDURES, lambda: planning.confirm_plan(self._run))
         super().__init__(self._run)
-        self._utility_pods_lost = 0
 
     @workflow.run
     async def run(self, submitted: Any = None, approved: ApprovedPlan | None = None) -> ReplacementResult:
@@ -62,61 +49,29 @@ class ReplaceEtcdReplica(RunWorkflow):
         Only `ReplaceFailedReplicas` passes `approved`, after people have approved this plan together with others.
         """
         state_format()
-        self._run.report.begin(accept(ReplacementRequest, submitted))
-        parent = Parent(approved) if approved else None
-        self._run.audit.parent = parent
-        self._run.rollback.parent = parent
+        self._run.begin(accept(ReplacementRequest, submitted), Parent(approved) if approved else None)
         self.listen()
-        return await self._carry_out(partial(self._replace, parent))
+        return await self._carry_out(self._replace, self._take_up)
 
-    async def _replace(self, parent: Parent | None, unfinished: ResetExamined | None) -> ReplacementResult:
-        """Run one whole replacement. After a reset of the workflow, `unfinished` says what the record shows."""
+    async def _replace(self) -> ReplacementResult:
+        """Plan and approve, which changes nothing. Then run the procedure."""
         run = self._run
-        # A run that was stopped rolls back what it changed before the reset, even if the reset has lost its approval.
-        must_roll_back = run.steps.stop_requested and unfinished and unfinished.furthest in REVERSIBLE
-        may_take_up = unfinished and (run.has_begun or must_roll_back)
-        if unfinished and may_take_up:
-            run.take_up(unfinished)
-        elif planned := await self._plan_and_approve(parent):
-            return planned
-        run.has_begun = True
         try:
-            # Both start an activity beside the steps, so that a survivor that loses its pod gets a new one. The second
-            # also halts the run if somebody deletes the etcd.
-            with _letting_survivors_start(run), watchdog_of_etcd(run):
-                return await self._replace_members(unfinished if may_take_up else None)
-        except Halted as deletion:
-            await release_deleted_etcd(run, str(deletion))
-
-    async def _plan_and_approve(self, parent: Parent | None) -> ReplacementResult | None:
-        """Return the result of a dry run, or None if the replacement may begin. Otherwise end the workflow."""
-        run = self._run
-        if declined := run.questions.declined_by:  # before a reset
-            run.report.fail(Outcome.DECLINED, declined)
-        try:
-            await planning.make_plan(run)
+            await planning.make_first_plan(run)
             if run.request.dry_run:
                 return run.report.finish(Outcome.PLANNED)
-            if parent:
-                await planning.take_approval_of_parent(run, parent)
-            else:
-                await planning.follow_approval_policy(run)
-            if run.request.require_approval:
-                await planning.wait_for_approval(run)
+            await planning.get_approval(run)
         except Stopped:
             await run.report.end_as_cancelled(planning.nothing_changed(run))
         except StepFailed as error:
             run.report.fail(Outcome.REFUSED, error.failure, planning.nothing_changed(run))
-        if run.steps.stop_requested and not run.steps.can_roll_back:  # an earlier run has removed a member
-            await run.report.end_as_cancelled(planning.nothing_changed(run))
-        return None
+        run.has_begun = True
+        async with watchdogs(run):
+            return await self._run_procedure(run.target.replicas)
 
-    async def _replace_members(self, unfinished: ResetExamined | None) -> ReplacementResult:
-        """Run the procedure until every failed member is replaced, with a new plan before each repetition."""
+    async def _run_procedure(self, replicas: Sequence[str]) -> ReplacementResult:
+        """Run the procedure until the member of each of these replicas is replaced."""
         run = self._run
-        replicas = run.target.replicas
-        if unfinished:
-            await self._plan_after_reset(unfinished)
         while True:
             try:
                 await PROCEDURES[run.target.procedure.name].replace_member(run)
@@ -125,61 +80,47 @@ class ReplaceEtcdReplica(RunWorkflow):
                     reason = Failure.of(several, run.snapshot_copy.warning)
                     return run.report.finish_replaced(run.target.replica, reason)
             except (Stopped, StepFailed) as error:
-                await self._recover(error)
-            await self._plan_again_or_hold()
+                await self._compensate_or_hold(error)
+            await self._plan_again()
 
-    async def _recover(self, error: Stopped | StepFailed) -> None:
-        """Roll back, or hold until somebody answers `retry`. Returns at once if a new plan is enough to continue."""
+    async def _compensate_or_hold(self, error: Stopped | StepFailed) -> None:
+        """Handle a step that has failed, or a stop. Returns only if the run is to plan again and continue."""
         run = self._run
-        if isinstance(error, StepFailed) and error.kind == REMOVAL_FORGOTTEN:
-            if run.steps.can_roll_back:
-                run.steps.member_removal.note_sent()
+        if isinstance(error, StepFailed) and run.continues_after(error):
             return
-        if isinstance(error, StepFailed) and error.kind in VOLUME_IS_LOST:
-            self._utility_pods_lost += 1
-            if self._utility_pods_lost <= MAX_UTILITY_POD_RECREATIONS:
-                return
-        if await run.rollback.may_roll_back(error):
-            await run.rollback.roll_back(error)
-        await run.rollback.hold(error, run.request.limits)
+        if await run.rollback.may_roll_back(error):  # the member is not removed yet
+            await run.rollback.roll_back(error)  # runs the procedure's `COMPENSATIONS`, and ends the run
+        await run.rollback.hold(
+            error, run.request.limits
+        )  # runs its `leave_safe_state`, and waits for `retry`
 
-    async def _plan_after_reset(self, unfinished: ResetExamined) -> None:
-        """Continue what the record shows. If the new plan refuses or is not approved, roll back or hold."""
-        if hold := self._run.hold_to_repeat(unfinished):
-            await self._run.rollback.hold(hold, self._run.request.limits)
-        try:
-            await planning.plan_again(self._run)
-        except (Stopped, StepFailed) as error:
-            await self._recover(error)
-            await self._plan_again_or_hold()
-
-    async def _plan_again_or_hold(self) -> None:
+    async def _plan_again(self) -> None:
+        """Plan what is left to do. The run holds for as long as that plan refuses."""
         while True:
             try:
                 return await planning.plan_again(self._run)
             except Stopped as error:
-                await self._recover(error)
+                await self._compensate_or_hold(error)
             except StepFailed as error:
                 await self._run.rollback.hold(error, self._run.request.limits)
 
-    async def _confirm_plan(self) -> None:
-        await planning.confirm_plan(self._run)
+    async def _take_up(self, unfinished: ResetExamined) -> ReplacementResult:
+        """Continue the replacement that the record shows. The engine calls this after a reset of the workflow."""
+        run = self._run
+        if not run.may_take_up(unfinished):
+            return await self._replace()
+        run.take_up(unfinished)
+        async with watchdogs(run):
+            replicas = run.target.replicas
+            if hold := run.hold_to_repeat(unfinished):
+                await run.rollback.hold(hold, run.request.limits)
+            try:
+                await planning.plan_again(run)
+            except (Stopped, StepFailed) as error:
+                await self._compensate_or_hold(error)
+                await self._plan_again()
+            return await self._run_procedure(replicas)
 
     async def _conclude_audit(self) -> None:
         self._run.snapshot_copy.cancel()  # not at a reset, because the copy may be the only snapshot
         await super()._conclude_audit()
-
-
-@contextmanager
-def _letting_survivors_start(run: Run) -> Iterator[None]:
-    """If a survivor is on the node that the run cordons, lift the cordon whenever that survivor's pod waits."""
-    target = run.steps.target
-    summary = f"let survivors start on {target.node}"
-    watchdog = (
-        start(Node.let_survivors_start, WatchdogInput(target=target), summary) if target.shares_node else None
-    )
-    try:
-        yield
-    finally:
-        if watchdog and not watchdog.done():
-            watchdog.cancel()

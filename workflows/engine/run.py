@@ -37,8 +37,10 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.situation import Situation
     from replace_etcd.models.steps import PreflightResult, StepResult
 
-Work = Callable[[ResetExamined | None], Awaitable[ReplacementResult]]
-"""A whole run. After a reset, the argument says what the run's record shows."""
+Work = Callable[[], Awaitable[ReplacementResult]]
+"""A whole run, from its first plan."""
+TakeUp = Callable[[ResetExamined], Awaitable[ReplacementResult]]
+"""The rest of a run after a reset. The argument says what the run's record shows."""
 ComparePlan = Callable[[], Awaitable[None]]
 """Observes and plans again. Raises if the cause is gone, or if the plan would now do something else."""
 
@@ -207,16 +209,16 @@ class RunWorkflow(TakesAnswers):
         if name == "abort" and isinstance(answer, SignedReason):
             self._base.questions.abort(answer)
 
-    async def _carry_out(self, work: Work) -> ReplacementResult:
+    async def _carry_out(self, work: Work, take_up: TakeUp) -> ReplacementResult:
         """Run the work to its end despite cancellations and resets, and then deliver the audit."""
         self._base.resets.begin()
-        concluded = self._conclude_audit_after(self._restart_after_resets(work))
+        concluded = self._conclude_audit_after(self._restart_after_resets(work, take_up))
         done = await outlast_cancellation(concluded, self._handle_cancellation)
         await workflow.wait_condition(workflow.all_handlers_finished)
         return done.result()
 
-    async def _restart_after_resets(self, work: Work) -> ReplacementResult:
-        """Start the work again from the top after each reset. The record then says what was changed so far.
+    async def _restart_after_resets(self, work: Work, take_up: TakeUp) -> ReplacementResult:
+        """After each reset, take up what the record shows. Without a record, start the work again.
 
         The history after the point of a reset is lost, so nothing of the old plan may continue, not even a rollback.
         """
@@ -224,7 +226,7 @@ class RunWorkflow(TakesAnswers):
         unfinished = None
         while True:
             with suppress(WasReset), run.steps.interruptions.cancelling_at_a_reset():
-                return await work(unfinished)
+                return await (take_up(unfinished) if unfinished else work())
             self._was_irreversible_at_a_reset |= not run.steps.can_roll_back
             run.forget_progress()
             run.audit.deliver_again()

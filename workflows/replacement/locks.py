@@ -17,7 +17,6 @@ with workflow.unsafe.imports_passed_through():
     from activities.etcd_members import EtcdMemberActivities as Members
     from activities.new_volume import NewVolumeActivities as NewVolume
     from activities.node import NodeActivities as Node
-    from activities.pod_disruption_budget import PodDisruptionBudgetActivities as Budget
     from activities.record import RecordActivities as Record
     from replace_etcd.models.phase import Phase
     from replace_etcd.models.plan import Resume
@@ -36,15 +35,14 @@ async def lock_record(run: Run) -> None:
     await _wait_for_usable_node(run)
 
 
-async def lock_node_and_back_up(run: Run) -> None:
-    """Lock the node if the replacement disturbs its other pods, and back up the PodDisruptionBudget."""
+async def lock_node(run: Run) -> None:
+    """Lock the node if the replacement disturbs its other pods."""
     while run.todo.wipe and _needs_node_lock(run):
-        await _lock_node(run)
+        await _take_node(run)
         if run.target.node_ready:
             break
         await _wait_for_usable_node(run)
     run.enter(Phase.PROTECTING)
-    run.steps.note_backup((await run.step(Budget.back_up_pod_disruption_budget)).backup)
 
 
 async def _inherit_earlier_changes(run: Run, resume: Resume | None) -> None:
@@ -93,7 +91,7 @@ def _needs_node_lock(run: Run) -> bool:
     return disturbs_node and not run.target.volume_to_leave
 
 
-async def _lock_node(run: Run) -> None:
+async def _take_node(run: Run) -> None:
     run.enter(Phase.WAITING_FOR_NODE)
     taken = await run.step(Node.take_node)
     if taken.waited:  # the cluster may have changed meanwhile

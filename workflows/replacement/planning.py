@@ -8,7 +8,7 @@ from datetime import timedelta
 
 from temporalio import workflow
 
-from workflows.engine.errors import StepFailed
+from workflows.engine.errors import StepFailed, Stopped
 from workflows.replacement.approval import is_same_target, why_not_covered
 from workflows.replacement.parent import Parent
 from workflows.replacement.run import Run
@@ -29,8 +29,26 @@ with workflow.unsafe.imports_passed_through():
 CHANGED = Failure(cause=CHANGED_SINCE_APPROVAL)
 
 
-async def make_plan(run: Run) -> None:
+async def make_first_plan(run: Run) -> None:
     """Check everything before the first change. If a check refuses, the run ends as refused."""
+    if declined := run.questions.declined_by:  # before a reset
+        run.report.fail(Outcome.DECLINED, declined)
+    await _make_plan(run)
+
+
+async def get_approval(run: Run) -> None:
+    """Get the approval that the request or the worker requires, from the parent workflow or from a person."""
+    if run.parent:
+        await take_approval_of_parent(run, run.parent)
+    else:
+        await follow_approval_policy(run)
+    if run.request.require_approval:
+        await wait_for_approval(run)
+    if run.steps.stop_requested and not run.steps.can_roll_back:  # an earlier run has removed a member
+        raise Stopped
+
+
+async def _make_plan(run: Run) -> None:
     plan = await _preflight(run)
     if plan.target is None:
         run.report.fail(Outcome.REFUSED, Refusal.by(plan.refusals), nothing_changed(run))
@@ -41,7 +59,7 @@ async def follow_approval_policy(run: Run) -> None:
     """If the worker requires approval, plan again with `require_approval`, which adds details for the approver."""
     if run.plan.needs_approval and not run.request.require_approval:
         run.report.request = changed(run.request, require_approval=True)
-        await make_plan(run)
+        await _make_plan(run)
 
 
 async def wait_for_approval(run: Run) -> None:
@@ -51,7 +69,7 @@ async def wait_for_approval(run: Run) -> None:
         if declined := await run.ask_for_approval(run.request.limits.approval):
             run.report.fail(Outcome.DECLINED, declined, nothing_changed(run))
         run.enter(Phase.PREFLIGHT)
-        await make_plan(run)
+        await _make_plan(run)
     shown = run.shown_plan
     if why := why_not_covered(shown.target or run.target, shown.drained, run.plan, run.target):
         run.report.fail(Outcome.REFUSED, why, nothing_changed(run))

@@ -1,8 +1,6 @@
-"""Steps 2, 4, 5 and 6 of the runbook: free the data and remove the failed member, for each kind of volume.
+"""Removes the failed member (step 5 of the runbook), and orders the steps around that removal for special volumes.
 
-The vendor's runbook deletes the PodDisruptionBudget (2), drains the node (4), removes the member (5), and creates the
-utility Pod (6). Here `protect_survivors` makes the budget strict instead, so that it admits no eviction. The procedure
-in place uses only `remove_member` and the two functions for `--new-volume`.
+Both procedures use `remove_member` and the two functions for `--new-volume`.
 
 A target `moves_on_request` if a person wants its member on a new volume even if the member answers. Otherwise, a step
 that gets `silent_since` fails the run if the member answers again.
@@ -26,48 +24,11 @@ with workflow.unsafe.imports_passed_through():
     from activities.stateful_set import StatefulSetActivities as Template
     from activities.utility_pod import UtilityPodActivities as Utility
     from replace_etcd.models.errors import SnapshotGone
-    from replace_etcd.models.in_words import counted
     from replace_etcd.models.phase import Phase
-    from replace_etcd.models.request import PdbMode
     from replace_etcd.models.steps import MemberRemoved
 
 MAX_LOST_SNAPSHOTS = 3
 """If this many snapshots are gone right before the removal, the run fails without it."""
-
-
-async def evict_and_mount_volume(run: Run) -> None:
-    """Evict the failed pod, drain its node if requested, and create the utility Pod.
-
-    The utility Pod comes first where it can, so that a wrong image, Secret or volume is found before the eviction.
-    """
-    if not run.target.claim_is_exclusive:
-        await run.step(Utility.create_utility_pod)
-    await _evict_failed_pod(run)
-    if run.target.claim_is_exclusive:  # ReadWriteOncePod: only one pod at a time can mount the volume
-        await run.step(Utility.create_utility_pod)
-    if run.drains_node and not run.steps.member_removal.is_removed:
-        count = sum(pod.evict for pod in run.plan.drained)
-        summary = f"drain {run.target.node}: {counted(count, 'pod')} to evict"
-        await run.step(
-            Node.drain_node,
-            summary,
-            delete_emptydir_data=run.request.delete_emptydir_data,
-            force=run.request.force_drain,
-            skip_uids=[run.utility_pod.uid],
-            approved=run.approved_evictions,
-        )
-    await run.step(Node.wait_until_failed_pod_is_gone)
-
-
-async def _evict_failed_pod(run: Run) -> None:
-    """Evict the pod and make the budget strict. The budget comes first only with `--pdb delete` before a removal."""
-    deletes = PdbMode.DELETE == run.request.pod_disruption_budget == run.target.pdb_mode
-    if not deletes or run.follows_a_removal:
-        await run.step(Node.evict_failed_pod, silent_since=run.silent_since)
-        await run.step(Budget.protect_survivors, backup=run.backup)
-    else:
-        await run.step(Budget.protect_survivors, backup=run.backup)
-        await run.step(Node.evict_failed_pod, silent_since=run.silent_since, is_budget_strict=True)
 
 
 async def remove_member(run: Run) -> None:

@@ -10,21 +10,25 @@ from typing import TypedDict
 
 from temporalio import workflow
 
+from workflows.engine.errors import StepFailed
 from workflows.engine.run import BaseRun, ComparePlan
 from workflows.engine.snapshot_copy import SnapshotCopy
 from workflows.replacement.compensations import Compensations, ProcedureRollback
+from workflows.replacement.parent import Parent
 from workflows.replacement.report import Report
 from workflows.replacement.rollback import Rollback
 from workflows.replacement.steps import Steps
 
 with workflow.unsafe.imports_passed_through():
     from replace_etcd.models import changed
-    from replace_etcd.models.phase import IRREVERSIBLE, Phase
+    from replace_etcd.models.in_words import counted
+    from replace_etcd.models.phase import IRREVERSIBLE, REVERSIBLE, Phase
     from replace_etcd.models.plan import Backup, DrainedPod, Plan, Resume
-    from replace_etcd.models.request import DrainMode, Procedure, ReplacementRequest
+    from replace_etcd.models.request import DrainMode, PdbMode, Procedure, ReplacementRequest
     from replace_etcd.models.reset import BeforeUpgrade, ResetExamined
     from replace_etcd.models.result import Snapshot
     from replace_etcd.models.steps import (
+        BackedUp,
         MemberAdded,
         MembersSeen,
         SnapshotTaken,
@@ -33,6 +37,13 @@ with workflow.unsafe.imports_passed_through():
     )
     from replace_etcd.models.target import ReplacementTarget
     from replace_etcd.temporal.search_attributes import FAILED_REPLICA
+
+REMOVAL_FORGOTTEN = "RemovalForgotten"
+"""The error of a step if the workflow was reset to a point before a removal that has already happened."""
+VOLUME_IS_LOST = ("UtilityPodGone", "VolumeTaken")
+"""The errors of a step if the utility Pod is gone, or another pod has mounted the failed member's volume."""
+MAX_UTILITY_POD_RECREATIONS = 3
+"""Recreate the utility Pod at most this often after it was deleted or lost its volume, then fail the step."""
 
 
 @dataclass(frozen=True)
@@ -72,6 +83,15 @@ class WipeFields(TypedDict):
     """Whether the wipe moves the data aside until the members were compared in full."""
 
 
+class DrainFields(TypedDict):
+    """The input of the drain: the options of `kubectl drain`, our own Pod, and the approved evictions."""
+
+    delete_emptydir_data: bool | None
+    force: bool
+    skip_uids: list[str]
+    approved: list[DrainedPod] | None
+
+
 class NewMemberFields(TypedDict):
     """The input of the steps that wait for the new member, or verify it."""
 
@@ -104,11 +124,24 @@ class Run(BaseRun[ReplacementRequest, Steps, Report]):
         """Whether this run has moved the replica to a new volume."""
         self.utility_pod = UtilityPodReady(uid="")
         """The Pod that takes the snapshot and wipes the volume. In place, that is the new member's Pod."""
+        self.parent: Parent | None = None
+        self._utility_pods_lost = 0
+
+    def begin(self, request: ReplacementRequest, parent: Parent | None) -> None:
+        """Take the workflow's input."""
+        self.report.begin(request)
+        self.parent = self.audit.parent = self.rollback.parent = parent
 
     @property
     def follows_a_removal(self) -> bool:
         """Whether the failed member is removed already, or this run has removed another member before."""
         return self.steps.member_removal.is_removed or self.target.follows_earlier_removal
+
+    @property
+    def lifts_budget(self) -> bool:
+        """Whether the failed pod is evicted in spite of its budget: with `--pdb delete`, and only before a removal."""
+        deletes = PdbMode.DELETE == self.request.pod_disruption_budget == self.target.pdb_mode
+        return deletes and not self.follows_a_removal
 
     @property
     def drains_node(self) -> bool:
@@ -120,6 +153,22 @@ class Run(BaseRun[ReplacementRequest, Steps, Report]):
     def approved_evictions(self) -> list[DrainedPod] | None:
         """The pods that the approved plan evicts; None if the run needs no approval."""
         return [pod for pod in self.shown_plan.drained if pod.evict] if self.shown_plan else None
+
+    @property
+    def drain(self) -> DrainFields:
+        """How the node is drained."""
+        return DrainFields(
+            delete_emptydir_data=self.request.delete_emptydir_data,
+            force=self.request.force_drain,
+            skip_uids=[self.utility_pod.uid],
+            approved=self.approved_evictions,
+        )
+
+    @property
+    def summary_of_drain(self) -> str:
+        """The drain's line in the history. Only the plan knows the number of pods."""
+        count = sum(pod.evict for pod in self.plan.drained)
+        return f"drain {self.target.node}: {counted(count, 'pod')} to evict"
 
     @property
     def backup(self) -> Backup:
@@ -147,6 +196,17 @@ class Run(BaseRun[ReplacementRequest, Steps, Report]):
             snapshot=self.report.snapshot,
         )
 
+    def continues_after(self, error: StepFailed) -> bool:
+        """Note what the error of a step shows, and return whether a new plan is enough to continue."""
+        if error.kind == REMOVAL_FORGOTTEN:
+            if self.steps.can_roll_back:
+                self.steps.member_removal.note_sent()
+            return True
+        if error.kind in VOLUME_IS_LOST:
+            self._utility_pods_lost += 1
+            return self._utility_pods_lost <= MAX_UTILITY_POD_RECREATIONS
+        return False
+
     def forget_progress(self) -> None:
         """Also forget the new member and the utility Pod, which the next plan finds if they exist."""
         super().forget_progress()
@@ -172,12 +232,20 @@ class Run(BaseRun[ReplacementRequest, Steps, Report]):
             self.audit.bind(self.target.replica)
             workflow.upsert_search_attributes([FAILED_REPLICA.value_set(self.target.replica)])
 
+    def may_take_up(self, unfinished: ResetExamined) -> bool:
+        """Whether the run continues after a reset without a new approval.
+
+        A run that was stopped rolls back what it changed before the reset, even if the reset has lost its approval.
+        """
+        return self.has_begun or (self.steps.stop_requested and unfinished.furthest in REVERSIBLE)
+
     def take_up(self, unfinished: ResetExamined) -> None:
         """After a reset, take responsibility for everything that the record's replacement may have changed."""
         target = unfinished.replacement or self.steps.target
         furthest = unfinished.furthest or Phase.PREFLIGHT
         if not self.has_begun:
             self.target = target
+        self.has_begun = True
         self.steps.bind(
             target, self.request.limits, previous_run_ids=unfinished.previous_run_ids, furthest=furthest
         )
@@ -199,6 +267,8 @@ class Run(BaseRun[ReplacementRequest, Steps, Report]):
                 self.report.plan = self.plan.with_checks(result.checks)
                 if result.copy_of_old_data:
                     self.report.copies_of_old_data.append(result.copy_of_old_data)
+            case BackedUp():
+                self.steps.note_backup(result.backup)
             case SnapshotTaken():
                 self.report.snapshot = result.snapshot
             case MemberAdded():

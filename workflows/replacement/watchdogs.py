@@ -1,22 +1,25 @@
-"""What a replacement in place does beside its steps: it creates held-back pods, and releases a deleted etcd.
+"""The activities that run beside the steps of a replacement, so that a survivor that loses its pod gets a new pod.
 
-Our finalizer keeps the failed pod stopped. Under `OrderedReady`, the StatefulSet may then create no pod for a survivor
-that loses its pod. So a background activity creates such pods. That activity returns only if somebody deletes the
-namespace or the StatefulSet. The run then removes its finalizers, which would block the deletion.
+By the runbook, a survivor may be on the node that the run cordons. One activity lifts the cordon for that survivor.
+
+In place, our finalizer keeps the failed pod stopped. Under `OrderedReady`, the StatefulSet may then create no pod for a
+survivor, so the other activity creates such pods. That activity returns only if somebody deletes the namespace or the
+StatefulSet. The run then removes its finalizers, which would block the deletion.
 """
 
-from collections.abc import Iterator
-from contextlib import contextmanager
+from collections.abc import AsyncIterator, Iterator
+from contextlib import asynccontextmanager, contextmanager
 from typing import NoReturn
 
 from temporalio import workflow
 from temporalio.exceptions import ActivityError
 
 from workflows.engine.activities import start
-from workflows.engine.errors import failure_of
+from workflows.engine.errors import Halted, failure_of
 from workflows.replacement.run import Run
 
 with workflow.unsafe.imports_passed_through():
+    from activities.node import NodeActivities as Node
     from activities.whole_etcd import WholeEtcdActivities as WholeEtcd
     from replace_etcd.models.errors import ALWAYS_FINAL
     from replace_etcd.models.janitor import Search
@@ -25,9 +28,34 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.runs.situations import remedy_to_let_go
 
 
+@asynccontextmanager
+async def watchdogs(run: Run) -> AsyncIterator[None]:
+    """Run the activities that the target needs during the block. If somebody deletes the etcd, end the run."""
+    try:
+        with _letting_survivors_start(run), _looking_after_etcd(run):
+            yield
+    except Halted as deletion:
+        await _release_deleted_etcd(run, str(deletion))
+
+
 @contextmanager
-def watchdog_of_etcd(run: Run) -> Iterator[None]:
-    """Run the background activity during the block. If the etcd is deleted, a step or a wait raises `Halted`."""
+def _letting_survivors_start(run: Run) -> Iterator[None]:
+    """If a survivor is on the node that the run cordons, lift the cordon whenever that survivor's pod waits."""
+    target = run.steps.target
+    summary = f"let survivors start on {target.node}"
+    watchdog = (
+        start(Node.let_survivors_start, WatchdogInput(target=target), summary) if target.shares_node else None
+    )
+    try:
+        yield
+    finally:
+        if watchdog and not watchdog.done():
+            watchdog.cancel()
+
+
+@contextmanager
+def _looking_after_etcd(run: Run) -> Iterator[None]:
+    """Create held-back pods during the block. If the etcd is deleted, a step or a wait raises `Halted`."""
     target = run.steps.target
     if not target.procedure.keeps_pod_stopped:
         yield
@@ -54,7 +82,7 @@ def watchdog_of_etcd(run: Run) -> Iterator[None]:
         watchdog.cancel()
 
 
-async def release_deleted_etcd(run: Run, why: str) -> NoReturn:
+async def _release_deleted_etcd(run: Run, why: str) -> NoReturn:
     """Remove our finalizers from the pods of an etcd that is being deleted, and end the run."""
     namespace = run.target.user_cluster
     search = Search(user_cluster=namespace)
