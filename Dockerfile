@@ -2,10 +2,10 @@
 FROM python:3.15.1-slim-bookworm AS wheel
 
 WORKDIR /source
-COPY requirements.lock ./
+COPY requirements/test.lock ./
 # The build backend comes from the lock, by hash, and stays out of the image.
 RUN awk '/^[a-z]/ {wanted = /^(hatchling|packaging|pathspec|pluggy|tomlkit|trove-classifiers)==/} wanted' \
-        requirements.lock >build.lock && \
+        test.lock >build.lock && \
     python -m pip install --no-cache-dir --disable-pip-version-check --require-hashes --only-binary :all: \
         --requirement build.lock
 COPY pyproject.toml ./
@@ -24,9 +24,9 @@ ENV PYTHONDONTWRITEBYTECODE=1 PYTHONUNBUFFERED=1
 # A new volume takes its owner and mode from here: whichever user the worker runs as may keep snapshots in it.
 RUN useradd --uid 10001 --no-create-home --shell /usr/sbin/nologin replace-etcd && install -d -m 1777 /snapshots
 WORKDIR /app
-COPY requirements-runtime.lock ./
+COPY requirements/runtime.lock ./
 RUN python -m pip install --no-cache-dir --disable-pip-version-check --require-hashes --only-binary :all: \
-    --requirement requirements-runtime.lock
+    --requirement runtime.lock
 # The installed distribution has the command `replace-etcd`. pip compiles the bytecode, without which the imports at
 # each start take three times as long.
 COPY --from=wheel /source/dist ./dist

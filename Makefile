@@ -47,12 +47,12 @@ define install
 @$(BIN)/uv pip install --quiet --offline --no-cache --python $(BIN)/python --no-deps --no-build-isolation --editable .
 endef
 
-$(VENV)/.demo-ready: requirements-demo.lock pyproject.toml
+$(VENV)/.demo-ready: requirements/demo.lock pyproject.toml
 	$(install)
 	@touch $@
 
 # The demo's lock is a part of this lock, with the same versions, so both share one environment.
-$(VENV)/.ready: requirements.lock pyproject.toml
+$(VENV)/.ready: requirements/test.lock pyproject.toml
 	$(install)
 	@touch $@ $(VENV)/.demo-ready
 
@@ -85,9 +85,9 @@ quick: $(VENV)/.ready
 # mutmut has an environment of its own, which finds every other package in that of the tests.
 MUTMUT := .mutation/venv
 SITE := -c 'import sysconfig; print(sysconfig.get_path("purelib"))'
-$(MUTMUT)/.ready: requirements-mutation.lock $(VENV)/.ready
+$(MUTMUT)/.ready: requirements/mutation.lock $(VENV)/.ready
 	@$(BIN)/python -m venv --clear --without-pip $(MUTMUT)
-	@$(PIP) --python $(MUTMUT)/bin/python install --no-compile $(LOCKED) requirements-mutation.lock
+	@$(PIP) --python $(MUTMUT)/bin/python install --no-compile $(LOCKED) requirements/mutation.lock
 	@$(BIN)/python $(SITE) >"$$($(MUTMUT)/bin/python $(SITE))/tests.pth"
 	@touch $@
 
@@ -120,7 +120,7 @@ screenshots: setup
 
 # The manual as a site, in site/. Every warning is an error, so a broken link or anchor fails the build.
 SPHINX := .docs/venv
-$(SPHINX)/.ready: requirements-docs.lock
+$(SPHINX)/.ready: requirements/docs.lock
 	@$(PYTHON) -m venv --clear $(SPHINX)
 	@$(SPHINX)/bin/python -m pip --quiet --disable-pip-version-check install --no-compile $(LOCKED) $<
 	@touch $@
@@ -190,12 +190,12 @@ COMPILE := pip compile --quiet --universal --generate-hashes --python-version 3.
 	--no-emit-index-url --no-header $(ARGS)
 
 lock: $(VENV)/.ready
-	$(BIN)/uv $(COMPILE) pyproject.toml --all-extras --group setup --output-file requirements.lock
-	$(BIN)/uv $(COMPILE) pyproject.toml --extra api --extra lab --group setup --constraint requirements.lock --output-file requirements-demo.lock
-	$(BIN)/uv $(COMPILE) pyproject.toml --extra api --extra postgres --extra traces --constraint requirements.lock --output-file requirements-runtime.lock
-	$(BIN)/uv $(COMPILE) --group mutation --constraint requirements.lock --output-file requirements-mutation.lock
-	$(BIN)/uv $(COMPILE) --group docs --output-file requirements-docs.lock
-	$(BIN)/uv $(COMPILE) requirements.lock --no-deps --format pylock.toml | $(BIN)/python scripts/locked_wheels.py record
+	$(BIN)/uv $(COMPILE) pyproject.toml --all-extras --group setup --output-file requirements/test.lock
+	$(BIN)/uv $(COMPILE) pyproject.toml --extra api --extra lab --group setup --constraint requirements/test.lock --output-file requirements/demo.lock
+	$(BIN)/uv $(COMPILE) pyproject.toml --extra api --extra postgres --extra traces --constraint requirements/test.lock --output-file requirements/runtime.lock
+	$(BIN)/uv $(COMPILE) --group mutation --constraint requirements/test.lock --output-file requirements/mutation.lock
+	$(BIN)/uv $(COMPILE) --group docs --output-file requirements/docs.lock
+	$(BIN)/uv $(COMPILE) requirements/test.lock --no-deps --format pylock.toml | $(BIN)/python scripts/locked_wheels.py record
 
 # The chart has copies of the manifests, because Flux drops symbolic links. A test compares the copies.
 chart:

@@ -1,6 +1,6 @@
 """Tells whether a lock has wheels for this Python, so that set-up can refuse in one line and before any download.
 
-A lock names its wheels only by their hashes, so `make lock` writes their tags into `requirements-wheels.lock`. The
+A lock names its wheels only by their hashes, so `make lock` writes their tags into `requirements/wheels.lock`. The
 check runs in a new virtual environment, which has only pip. It uses the code by which pip selects a wheel.
 """
 
@@ -19,7 +19,7 @@ from urllib.parse import unquote
 from pip._vendor.packaging import tags
 from pip._vendor.packaging.markers import Marker
 
-TAGS_FILE = "requirements-wheels.lock"
+TAGS_FILE = Path("requirements/wheels.lock")
 OLDEST_MINOR = 15
 PIN = re.compile(r"^(?P<pin>[a-z0-9]\S*==\S+)(?: ; (?P<marker>.*?))? \\$", re.MULTILINE)
 SUPPORTED_SYSTEMS = "Linux with glibc 2.28 or newer, on x86-64 or arm64"
@@ -70,7 +70,7 @@ def cpython(minor: int, platforms: list[str]) -> Python:
 def packages_of(lock: Path) -> list[Package]:
     """Read a lock. A pin whose tags are not recorded is left out, so that the installer judges that pin."""
     wheels = {}
-    for line in lock.with_name(TAGS_FILE).read_text().splitlines():
+    for line in lock.with_name(TAGS_FILE.name).read_text().splitlines():
         pin, *names = line.split()
         wheels[pin] = frozenset(tag for name in names for tag in tags.parse_tag(name))
     return [
@@ -112,7 +112,7 @@ def check(lock: Path, goals: list[str]) -> None:
     if lacking := Python(frozenset(tags.sys_tags()), {}).lacks(packages):
         names = lacking[0] if len(lacking) == 1 else f"{lacking[0]} and {len(lacking) - 1} more"
         action = remedy(suitable_versions(packages, list(tags.platform_tags())), goals)
-        sys.exit(f"{lock.name} has no wheels of {names} for {running_python()}. {action}")
+        sys.exit(f"{lock} has no wheels of {names} for {running_python()}. {action}")
 
 
 def record(pylock: str) -> str:
@@ -137,7 +137,7 @@ def main() -> None:
     if options.command == "check":
         check(options.lock, options.goals)
     else:
-        Path(TAGS_FILE).write_text(record(sys.stdin.read()))
+        TAGS_FILE.write_text(record(sys.stdin.read()))
 
 
 if __name__ == "__main__":

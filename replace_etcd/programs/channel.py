@@ -49,7 +49,7 @@ PROBE_SECONDS = 15.0
 STALL_SECONDS = 180.0
 PARALLEL_DOWNLOADS = 4
 HIDDEN_CAUSE = "Request failed after"  # py-rattler's whole message if the connection of a download fails
-# The oldest system that the locked packages must run on; the wheels of requirements.lock need the same glibc.
+# The oldest system that the locked packages must run on; the wheels of requirements/test.lock need the same glibc.
 OLDEST_SYSTEM = {"__glibc": "2.28", "__linux": "4.18", "__unix": "0"}
 
 

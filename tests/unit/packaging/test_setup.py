@@ -16,7 +16,7 @@ from scripts import locked_wheels
 from scripts.locked_wheels import PIN, TAGS_FILE, Python, cpython, packages_of, suitable_versions
 from tests.support.repository.documents import ROOT
 
-DEMO, FULL = "requirements-demo.lock", "requirements.lock"
+DEMO, FULL = "requirements/demo.lock", "requirements/test.lock"
 MINOR = sys.version_info.minor
 NOT_IN_A_DEMO = ("lab/real_nodes/csi_driver.py", "replace_etcd/monitoring/traces.py")
 IMPORT_EACH = "import importlib, sys; [importlib.import_module(name) for name in sys.argv[1:]]"
@@ -28,13 +28,14 @@ def glibc(minor, machine):
 
 
 def write_lock(folder, wheels, marker=""):
+    (folder / DEMO).parent.mkdir(exist_ok=True)
     (folder / DEMO).write_text(f"compiled==1.0{marker} \\\n    --hash=sha256:0\n")
     (folder / TAGS_FILE).write_text(f"compiled==1.0 {wheels}\n")
     return folder / DEMO
 
 
 @pytest.mark.parametrize("machine", ["x86_64", "aarch64"])
-@pytest.mark.parametrize("lock", [DEMO, FULL, "requirements-runtime.lock"])
+@pytest.mark.parametrize("lock", [DEMO, FULL, "requirements/runtime.lock"])
 def test_the_locks_have_wheels_for_the_documented_python(lock, machine):
     python = cpython(locked_wheels.OLDEST_MINOR, glibc(28, machine))
     on_machine = Python(python.accepted, {**python.variables, "platform_machine": machine})
@@ -85,9 +86,10 @@ def test_a_package_that_this_python_does_not_need_refuses_nothing(tmp_path):
 
 @pytest.fixture
 def checkout(tmp_path):
-    for name in ("Makefile", "pyproject.toml", DEMO, FULL):
+    for name in ("Makefile", "pyproject.toml"):
         shutil.copy(ROOT / name, tmp_path)
-    shutil.copytree(ROOT / "scripts", tmp_path / "scripts")
+    for name in ("requirements", "scripts"):
+        shutil.copytree(ROOT / name, tmp_path / name)
     return tmp_path
 
 

@@ -199,7 +199,7 @@ def test_the_worker_is_an_ordinary_user_in_a_read_only_container() -> None:
 
 def test_the_image_is_made_of_locked_packages_by_hash() -> None:
     assert "--require-hashes" in DOCKERFILE
-    assert "requirements-runtime.lock" in DOCKERFILE
+    assert "requirements/runtime.lock" in DOCKERFILE
 
 
 def test_the_image_gets_everything_that_the_worker_imports_and_nothing_else() -> None:

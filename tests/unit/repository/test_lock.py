@@ -10,8 +10,8 @@ from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 
 ROOT = Path(__file__).parents[3]
-FULL, RUNTIME, MUTATION = "requirements.lock", "requirements-runtime.lock", "requirements-mutation.lock"
-DEMO, DOCS = "requirements-demo.lock", "requirements-docs.lock"
+FULL, RUNTIME, MUTATION = "requirements/test.lock", "requirements/runtime.lock", "requirements/mutation.lock"
+DEMO, DOCS, WHEELS = "requirements/demo.lock", "requirements/docs.lock", "requirements/wheels.lock"
 LOCKS = pytest.mark.parametrize("lock", [FULL, DEMO, RUNTIME, MUTATION, DOCS])
 
 
@@ -57,7 +57,7 @@ def test_every_package_is_pinned_and_hashed(lock: str) -> None:
     assert not unhashed
 
 
-@pytest.mark.parametrize("lock", sorted(file.name for file in ROOT.glob("*.lock")))
+@pytest.mark.parametrize("lock", [FULL, DEMO, RUNTIME, MUTATION, DOCS, WHEELS])
 def test_the_lock_contains_no_url(lock: str) -> None:
     text = (ROOT / lock).read_text()
     assert "://" not in text
