@@ -166,20 +166,21 @@ def fleet(result: Fleets) -> str:
 
 
 def summary(results: Sequence[Comparison], ways: Mapping[str, Way]) -> str:
-    """Return the README's table of the median times of a replacement."""
+    """Return the README's table of the median times of a replacement, each with its release of etcd."""
+
+    def row(name: str, ours: Timing, script: Timing, machine: Machine) -> Row:
+        times = (f"{each.seconds.median:.0f} s" for each in (ours, script))
+        return [name, *times, machine.etcd or "not recorded"]
+
     rows = [
-        [
-            f"in place, {_size_of(each)}",
-            f"{each.command.seconds.median:.0f} s",
-            f"{each.script.seconds.median:.0f} s",
-        ]
+        row(f"in place, {_size_of(each)}", each.command, each.script, each.machine)
         for each in results
         if each.command and each.script
     ]
     if {"cli", "script"} <= ways.keys():
-        times = (f"{ways[name].timing.seconds.median:.0f} s" for name in ("cli", "script"))
-        rows.append(["the runbook, empty, until its end", *times])
-    return table(["procedure, database", "replace-etcd", "a script without checks or rollback"], rows)
+        cli, script = ways["cli"], ways["script"]
+        rows.append(row("the runbook, empty, until its end", cli.timing, script.timing, cli.machine))
+    return table(["procedure, database", "replace-etcd", "a script without checks or rollback", "etcd"], rows)
 
 
 def conditions(machines: Mapping[str, Machine]) -> str:

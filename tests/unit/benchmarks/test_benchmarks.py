@@ -47,7 +47,18 @@ def test_the_runbook_is_compared_with_its_script_and_a_rollback_with_nothing() -
     rows = tables.runbook(ways).splitlines()
     assert "| started by the `temporal` CLI | 30.0 | **0.38** | 1 | `promote_member` 9 |" in rows
     assert "| `abort` | 2.00 | 4 | 1 |" in rows
-    assert tables.summary([], ways).endswith("| the runbook, empty, until its end | 30 s | 80 s |")
+
+
+@pytest.mark.parametrize(("recorded", "cell"), [("3.7.4", "3.7.4"), ("", "not recorded")])
+def test_each_row_of_the_summary_names_its_release_of_etcd(recorded: str, cell: str) -> None:
+    machine = HERE.model_copy(update={"etcd": recorded})
+    script, ours = (timing_of([Run(seconds, {}, 0)]) for seconds in (80, 30))
+    in_place = Comparison(machine=machine, size="1GB", script=script, command=ours, through_link=None)
+    ways = {"script": Way(machine=machine, timing=script), "cli": Way(machine=machine, timing=ours)}
+    assert tables.summary([in_place], ways).splitlines()[2:] == [
+        f"| in place, 1GB | 30 s | 80 s | {cell} |",
+        f"| the runbook, empty, until its end | 30 s | 80 s | {cell} |",
+    ]
 
 
 def test_writes_show_the_99th_percentile_and_the_slowest_write() -> None:
