@@ -7,11 +7,12 @@ import subprocess
 import tarfile
 from pathlib import Path
 
+from packaging.version import Version
 from temporalio.api.history.v1 import History
 from temporalio.client import WorkflowHistory
 
 HISTORIES, STATE, SURFACE = (Path(__file__).parent / name for name in ("histories", "state", "surface"))
-RELEASES = sorted(folder.name for folder in STATE.iterdir())
+RELEASES = sorted((folder.name for folder in STATE.iterdir()), key=Version)
 LOCAL_STATE = ".local/state/replace-etcd/local"
 KEY_FILE = f"compatibility {base64.b64encode(bytes(range(32))).decode()}\n"
 """The key of the encrypted histories, which hold only data of the lab."""

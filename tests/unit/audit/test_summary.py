@@ -7,6 +7,7 @@ from contextlib import closing
 from html import unescape
 
 import pytest
+from packaging.version import Version
 
 from replace_etcd.audit import schema
 from replace_etcd.audit.effects import recovery, repair, replacement
@@ -221,10 +222,11 @@ def test_locked_database_is_named_as_such(tmp_path, monkeypatch):
     "file", sorted(STATE.rglob("audit.db.xz")), ids=lambda file: str(file.relative_to(STATE))
 )
 def test_stored_runs_have_every_answer(file, tmp_path):
+    release = Version(file.relative_to(STATE).parts[0])
     for details in stored(file, tmp_path):
         summary = summary_of(details)
         assert all(statements and all(statements) for _, statements in summary.rows)
-        if file.relative_to(STATE).parts[0] < "0.5.0":  # no user and no proof of a name was recorded
+        if release < Version("0.5.0"):  # no user and no proof of a name was recorded
             assert summary.acted_as == ["not recorded"] or "run of its own" in summary.acted_as[0]
             assert "name verified by a token" not in summary.approved[0]
         assert summary.changed[0] in "".join(row_of(details).values())
