@@ -26,10 +26,11 @@ from tests.support.rights.tenant import tenant_of
 DIAGNOSE = "kubectl replace-etcd diagnose -n milvus"
 PLAN = "kubectl replace-etcd plan -n milvus"
 START = "kubectl replace-etcd start -n milvus --yes"
+DRILL = "kubectl replace-etcd drill -n milvus"
 STATUS = "kubectl replace-etcd status -n milvus"
 RECOVER = "kubectl replace-etcd recover -n milvus --dry-run"
 PAGES = {
-    "README.md": (DIAGNOSE, START),
+    "README.md": (DIAGNOSE, START, DRILL),
     "docs/symptoms/member-crashes.md": (START,),
     "docs/symptoms/run-is-held.md": (STATUS,),
     "docs/team/permissions.md": (PLAN,),
@@ -40,6 +41,7 @@ VARIABLE = re.compile(r"(?:\b[\d.]+ ?(?:ms|s|min)\b ?)+|\b[0-9a-f]{4,}\b|\d+(?:\
 """Durations, ids, the result of an election, and numbers, which include times, ports and versions."""
 RENAMED = {NAMESPACE: "milvus", "kcp-etcd": "app-etcd"}
 NOT_IN_README = r"\A.*?(?=^will)|^will  copy.*?(?=^will)|^how .*?(?=^etcd can take)|^the snapshot from.*"
+BEFORE_DRILLS_VERDICT = r"\A.*?(?=^not tried  the stop)"
 WIDTH = 96
 WAIT = re.compile(r"[\d. mins]+… ")
 
@@ -80,6 +82,10 @@ async def capture(directory):
         await record("docs/symptoms/run-is-held.md", ann, STATUS)
         await kubectl("uncordon", node)
         await ann.runs("resolve", "retry", "-n", NAMESPACE)
+
+        await diagnosed_when(backend.lab.kubeconfig, NAMESPACE, is_healthy)
+        await record("README.md", ann, DRILL)
+        transcripts["README.md", DRILL] = excerpt(transcripts["README.md", DRILL], BEFORE_DRILLS_VERDICT)
 
         await _damage(backend.lab, "corrupt-db", first, second)
         await record("docs/symptoms/quorum-is-lost.md", ann, RECOVER)

@@ -10,9 +10,10 @@ import pytest
 
 from lab.binaries import default_control_plane
 from lab.demo.run import ROLLED_BACK
+from tests.lab.docs.samples import as_shown, differences
 from tests.support.clients.demo import Demo, demo, interrupted_cleanly, leaves_nothing, marked_processes
 from tests.support.clients.demo_report import holds
-from tests.support.repository.documents import CODE_BLOCK, page
+from tests.support.repository.documents import CODE_BLOCK, ROOT, page
 
 __all__ = ["demo"]
 
@@ -56,7 +57,17 @@ async def test_failed_step_shows_the_rollback_that_the_manual_shows(demo: Demo) 
     assert re.search(r"failed draining the node.*\n.* s  rolling back:\n", demo.text), demo.text
     assert re.search(r" s    done +uncordoning the node", demo.text), demo.text
     assert demo.text.rstrip().endswith(ROLLED_BACK)
+    ends_as_in_the_readme(demo.text)
     leaves_nothing(demo)
+
+
+def ends_as_in_the_readme(output: str) -> None:
+    """The steps from the failed one on may differ in their times. The table below them has to be the same."""
+    (shown,) = re.findall(r"^```text\n(.*?)^```", (ROOT / "README.md").read_text(), re.MULTILINE | re.DOTALL)
+    _, printed = re.split(r"^(?=.* s  failed )", as_shown(output, Path.home()), flags=re.MULTILINE)
+    (shown_steps, shown_table), (steps, table) = (text.split("\n\n", 1) for text in (shown, printed))
+    assert differences(shown_steps, steps) == []
+    assert shown_table == table
 
 
 @pytest.mark.tier("all")
