@@ -2,7 +2,7 @@
 
 After the removal the cluster tolerates no further failure until the new member is a voter. If both survivors lose their
 data in that time, the user cluster is restored from this file. So a member is removed only after a snapshot with a
-valid checksum is on another machine than theirs (docs/concepts/snapshot.md).
+valid checksum is on another machine than theirs (docs/concepts/recovery.md#the-snapshot).
 
 The snapshot is first saved in the utility Pod, and then copied to the worker's disk. If nobody has named a snapshot
 directory, and the verified file is safe in that Pod, the removal does not wait for the copy: `take_snapshot` returns

@@ -53,7 +53,7 @@ The plugin differs in three ways:
 - `-n` and `--namespace` name the namespace of etcd, and Temporal's namespace is only `--temporal-namespace`.
 - Without a namespace, the plugin uses that of the kubeconfig's context. `-A` selects every namespace, where a command
   can do without one.
-- The plugin runs in [local mode](../start/local-mode.md), unless a Temporal is configured."""
+- The plugin runs in [local mode](../start/install.md#local-mode), unless a Temporal is configured."""
 SETTINGS_INTRODUCTION = """\
 The worker, the HTTP API and the command line read their settings from environment variables. Separate the items of a
 list with commas. The worker's numbers of seconds may also be written as durations, such as `2h`.
@@ -63,7 +63,7 @@ variables that Kubernetes sets for a Service get no warning.
 
 The addresses and credentials of other systems come from their usual variables:
 
-- `KUBECONFIG` names [the kubeconfig](connections.md).
+- `KUBECONFIG` names [the kubeconfig](supported.md#the-kubeconfig).
 - `TEMPORAL_ADDRESS`, `TEMPORAL_NAMESPACE`, `TEMPORAL_API_KEY` and `TEMPORAL_TLS_...` describe
   [a shared Temporal](../team/temporal.md)."""
 ROUTES_INTRODUCTION = """\

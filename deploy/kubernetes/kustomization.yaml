@@ -1,4 +1,4 @@
-# The worker, and its cluster-wide permissions: the base of your own kustomization (docs/team/kustomize.md).
+# The worker, and its cluster-wide permissions: the base of your own kustomization (docs/team/helm.md).
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources: [rbac.yaml, worker.yaml]

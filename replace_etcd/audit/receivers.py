@@ -1,6 +1,6 @@
 """Sends notices to a signed webhook, to a chat with Slack's format, and to PagerDuty.
 
-Errors never contain the URL, because a chat's webhook URL is a secret. docs/reference/audit-events.md describes the
+Errors never contain the URL, because a chat's webhook URL is a secret. docs/team/monitoring.md describes the
 formats.
 """
 

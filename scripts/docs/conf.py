@@ -19,33 +19,24 @@ def pages(folder: str, names: str) -> list[str]:
 
 # The build fails for a page that is missing here.
 NAVIGATION = {
-    "Start": ["README", *pages("start", "install tutorial local-mode drill")],
+    "Start": ["README", *pages("start", "install tutorial drill")],
     "Symptoms": pages(
         "symptoms",
         """
-        diagnose member-crashes member-cannot-start node-is-dead volume-is-failing out-of-memory
-        quorum-is-lost all-data-is-lost database-is-full etcd-is-slow members-disagree
-        bad-template-change no-member-finds-data members-have-left replicas-were-changed pods-are-held-back
-        etcd-was-renamed wrong-password
-        run-was-refused run-is-held compensation-has-failed run-must-stop-or-continue
-        recovery-has-failed temporal-is-lost defect
+        diagnose member-crashes member-cannot-start node-or-volume-fails
+        quorum-is-lost all-data-is-lost full-or-slow after-a-change members-disagree
+        run-is-held run-must-stop-or-continue recovery-has-failed
         """,
     ),
     "For a team": pages(
         "team",
         """
-        install temporal helm kustomize compose gke-on-prem permissions restricted-clusters
-        temporal-clients python api alerts audit monitoring gitops threat-model secrets
+        install helm compose gke-on-prem temporal permissions
+        temporal-clients api monitoring audit threat-model
         """,
     ),
-    "Concepts": pages("concepts", "runbook in-place checks approval snapshot recovery repairs"),
-    "Reference": [
-        *pages(
-            "reference",
-            "commands settings routes contract supported diagnosis connections holds audit-events glossary",
-        ),
-        "CHANGELOG",
-    ],
+    "Concepts": pages("concepts", "runbook in-place approval checks recovery repairs glossary"),
+    "Reference": [*pages("reference", "supported commands settings routes contract diagnosis"), "CHANGELOG"],
     "Contributors": [
         "CONTRIBUTING",
         *pages(
@@ -91,10 +82,10 @@ def append_navigation(_app: object, name: str, source: list[str]) -> None:
 
 
 def phrases_of(name: str) -> list[str]:
-    """Return the phrases of the first page's link to a page, which has the words that somebody on call would type."""
-    link = rf"\[([^]]+)\]\({re.escape(name.removeprefix('docs/'))}\.md\)"
+    """Return the phrases of the first page's links to a page, which have the words that somebody on call types."""
+    link = rf"\[([^]]+)\]\({re.escape(name.removeprefix('docs/'))}\.md[#)]"
     texts = re.findall(link, (ROOT / f"{root_doc}.md").read_text().partition("\n## Start")[2])
-    phrases = (each.strip() for text in texts for each in re.split(r'[;:,()"`?]| or ', text))
+    phrases = (" ".join(each.split()) for text in texts for each in re.split(r'[;:,()"`?]| or ', text))
     return [each for each in phrases if each]
 
 

@@ -25,9 +25,9 @@ from tests.support.repository.documents import ROOT, samples_of
 from tests.support.waiting import until
 
 ALERTS, API, AUDIT, CLIENTS = (
-    f"docs/team/{name}.md" for name in ("alerts", "api", "audit", "temporal-clients")
+    f"docs/team/{name}.md" for name in ("monitoring", "api", "audit", "temporal-clients")
 )
-COMPENSATION = "docs/symptoms/compensation-has-failed.md"
+COMPENSATION = "docs/symptoms/run-must-stop-or-continue.md"
 PAGES = {page: tuple(samples_of(page)) for page in (ALERTS, API, AUDIT, CLIENTS, COMPENSATION)}
 """The commands that each page shows."""
 ADDRESS = "http://127.0.0.1:8080"

@@ -1,4 +1,4 @@
-"""The tools around an incident: the API, a receiver of notices, and the Alertmanager of docs/team/alerts.md."""
+"""The tools around an incident: the API, a receiver of notices, and the Alertmanager of docs/team/monitoring.md."""
 
 import asyncio
 import re
@@ -22,7 +22,7 @@ from tests.support.product import FAILED, ProductHarness
 from tests.support.repository import documents
 from tests.support.waiting import until
 
-GUIDE = documents.page("team/alerts")
+GUIDE = documents.page("team/monitoring")
 ROLES = {"ann": ["read", "start", "approve"], "bob": ["read", "approve"], "alertmanager": ["alert"]}
 
 

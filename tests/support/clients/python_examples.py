@@ -1,11 +1,11 @@
-"""The examples of docs/team/python.md, as the program of a team that knows only that page."""
+"""The examples of docs/team/temporal-clients.md#python, as the program of a team that knows only that section."""
 
 import sys
 from pathlib import Path
 
-from tests.support.repository.documents import CODE_BLOCK, page
+from tests.support.repository.documents import CODE_BLOCK, page, section
 
-FROM_A_CLIENT, PARENT = CODE_BLOCK.findall(page("team/python"))
+FROM_A_CLIENT, PARENT = CODE_BLOCK.findall(section(page("team/temporal-clients"), "Python"))
 WORKER = """
 import asyncio, sys
 from temporalio.client import Client

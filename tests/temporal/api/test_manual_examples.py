@@ -96,13 +96,13 @@ async def test_request_to_the_http_api_starts_a_run_that_waits(path, api, client
 
 @pytest.mark.tier("ci")
 async def test_payload_of_the_page_on_alerts_starts_one_plan(api, client, script, user_cluster):
-    payload = re.search(r"```json\n(.*?)```", page("team/alerts"), re.DOTALL)[1]
+    payload = re.search(r"```json\n(.*?)```", page("team/monitoring"), re.DOTALL)[1]
     alerts = json.loads(payload.replace("user-cluster-1", user_cluster))
     async with working(client, script):
         (started,) = (await api.post("/v1/webhooks/alertmanager", alerts, "monitoring")).json()["alerts"]
         await standing(api, started["replacement"], outcome="planned")
         (repeated,) = (await api.post("/v1/webhooks/alertmanager", alerts, "monitoring")).json()["alerts"]
-    (shown,) = sample_of("team/alerts", "alert.json")["alerts"]
+    (shown,) = sample_of("team/monitoring", "alert.json")["alerts"]
     assert started == shown | {name: started[name] for name in ("alert", "replacement")}
     assert repeated["replacement"] == started["replacement"]
 

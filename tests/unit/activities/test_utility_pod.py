@@ -193,5 +193,5 @@ def test_pod_has_the_user_that_etcd_has_got_although_the_template_names_none(pod
 
 
 def test_manual_names_every_program_that_an_image_is_asked_for():
-    named = page("team/restricted-clusters").partition("The image needs")[2]
+    named = page("team/permissions").partition("The image needs")[2]
     assert set(re.findall(r"`(\w+)`", named)) == {*TOOLS, *FURTHER_TOOLS, "etcdutl"}

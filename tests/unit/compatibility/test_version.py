@@ -35,7 +35,6 @@ def test_every_image_tag_is_the_version():
     tags = {(path.name, tag) for path in files for tag in IMAGE_TAG.findall(path.read_text())}
     assert {name for name, _ in tags} >= {
         "helm.md",
-        "kustomize.md",
         "docker-compose.yml",
         "worker.yaml",
         "api.yaml",

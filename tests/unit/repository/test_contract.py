@@ -107,8 +107,8 @@ class TestPages:
         in_brackets = re.findall(r"\(((?:`\w+`,?\s*)+)\)", order)
         assert set(quoted(" ".join(in_brackets))) == FORWARD_STEPS
 
-    def test_the_contract_names_every_step_and_no_other(self) -> None:
-        assert set(quoted(section(CONTRACT, "Names of the steps"))) == FORWARD_STEPS
+    def test_the_glossary_names_every_step_and_no_other(self) -> None:
+        assert set(quoted(section(page("concepts/glossary"), "Names of the steps"))) == FORWARD_STEPS
 
     def test_the_causes_and_problems_of_the_diagnosis(self) -> None:
         table = rows(section(page("reference/diagnosis"), "Causes of a failure"))

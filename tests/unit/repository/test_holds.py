@@ -1,4 +1,4 @@
-"""Each hold in docs/reference/holds.md has a test that carries out its remedy."""
+"""Each hold in the manual has a test that carries out its remedy."""
 
 import re
 
@@ -56,8 +56,10 @@ OF_A_RECOVERY = {
 
 
 def test_each_documented_hold_is_listed_here():
-    documented = [row[0] for row in rows(section(page("reference/holds"), "Every hold"))]
-    assert documented == [*OF_A_REPLACEMENT, *OF_A_RECOVERY]
+    of_a_replacement = rows(section(page("symptoms/run-is-held"), "Holds of a replacement"))
+    of_a_recovery = rows(section(page("symptoms/recovery-has-failed"), "Holds of a recovery"))
+    assert [row[0] for row in of_a_replacement] == list(OF_A_REPLACEMENT)
+    assert [row[0] for row in of_a_recovery] == list(OF_A_RECOVERY)
 
 
 def test_each_hold_names_existing_tests():

@@ -42,7 +42,7 @@ def test_the_first_page_lists_every_page():
 
 @pytest.mark.parametrize(
     ("words", "name"),
-    [("no leader", "quorum-is-lost"), ("NOSPACE", "database-is-full"), ("split brain", "members-disagree")],
+    [("no leader", "quorum-is-lost"), ("NOSPACE", "full-or-slow"), ("split brain", "members-disagree")],
 )
 def test_the_search_knows_a_page_by_the_words_of_the_first_page(words, name):
     configuration = runpy.run_path(str(ROOT / "scripts/docs/conf.py"))
