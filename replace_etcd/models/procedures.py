@@ -44,6 +44,10 @@ class _Target(Protocol):
     @property
     def service_to_widen(self) -> str: ...
     @property
+    def added_member_id(self) -> str: ...
+    @property
+    def follows_earlier_removal(self) -> bool: ...
+    @property
     def data_volume(self) -> DataVolume: ...
     @property
     def joining(self) -> Joining: ...
@@ -99,7 +103,7 @@ class Runbook:
             member = "the new member is a voter"
             state = [member, "the StatefulSet stays as it is now"]
         elif removed:
-            member = "the member is removed"
+            member = _after_removal(target, phase)
             state = [f"{member}: {EDIT_STAYS}, which is safe for members with data"]
         else:
             member = "nobody can tell whether the member is removed: the node stays cordoned"
@@ -113,6 +117,15 @@ class Runbook:
             strict = "the PodDisruptionBudget admits no eviction until the replacement is finished"
             return [*state, f"{strict}, unless somebody has changed its limit"]
         return [*state, "the PodDisruptionBudget is restored"]
+
+
+def _after_removal(target: _Target, phase: Phase) -> str:
+    """Tell the removed member from a successor, which etcd may list already."""
+    if phase in JOINING or target.follows_earlier_removal:
+        return "the old member is removed, and a new member may be listed"
+    if added := target.added_member_id:
+        return f"the old member is removed, and member {added} was added but has not started"
+    return "the member is removed"
 
 
 def _volumes_of_move(target: _Target) -> list[str]:
@@ -162,7 +175,7 @@ class InPlace:
         if joining_steps[-1:] == ["run_learner"] and steps[-1] == "hand_over_member":
             pods = ", ".join(target.replicas)
             return ["the new member is a voter", f"until the hand-over, a finalizer keeps {pods} stopped"]
-        member = "the member is removed" if removed else "nobody can tell whether the member is removed"
+        member = _after_removal(target, phase) if removed else "nobody can tell whether the member is removed"
         if target.volume_to_leave:
             return [member, *_volumes_of_move(target)]
         return [
