@@ -114,7 +114,7 @@ def _warn_of_pending(stateful_set: StatefulSet, pending: Sequence[PendingChange]
     evidence = introduced("a pod that is created again also gets", map(str, pending))
     if below := [pod for pod in pods if is_below_partition(pod, stateful_set, former_strategy(stateful_set))]:
         evidence.append(f"the partition does not hold that back from {enumerated(below)} during the run")
-    return Check.warn(PENDING, evidence, "revert the change before you approve, unless you want that change")
+    return Check.warn(PENDING, evidence, "check that this change is intended before you approve")
 
 
 def _digest(template: PodTemplate, target: RecoveryTarget) -> str:

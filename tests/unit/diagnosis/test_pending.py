@@ -185,6 +185,7 @@ def test_every_procedure_that_starts_pods_names_the_change_and_the_partition(rep
     assert [(check.verdict, check.impact) for check in checks] == verdicts
     assert [(change.after, change.pods) for change in target.template.pending] == [("--enable-v2", ex.NAMES)]
     assert "does not hold that back from etcd-0 during" in checks[0].evidence
+    assert checks[0].remedy == "check that this change is intended before you approve"  # it may be the cure
 
 
 @pytest.mark.parametrize("was_killed", [False, True])
