@@ -26,7 +26,8 @@ _FORCE = re.compile(r"\s*(?<!\S)([\"']?)--?force-new-cluster(?![\w-])(?:=(\S+))?
 _FORCED = "ETCD_FORCE_NEW_CLUSTER"
 _KINDS = {"initContainers": "init container", "containers": "container"}
 _TRUE = ("1", "t", "true")
-MEMBERSHIP = re.compile(r"\bmember\s+(?:add|remove|update|promote)\b|\bsnapshot\s+restore\b")
+_RESTORE = re.compile(r"\bsnapshot\s+restore\b")
+_MEMBERSHIP = re.compile(rf"\bmember\s+(?:add|remove|update|promote)\b|{_RESTORE.pattern}")
 
 
 class MembershipScript(NamedTuple):
@@ -286,6 +287,11 @@ def membership_scripts(
                     )
 
 
-def _change(words: list[str]) -> str:
-    match = MEMBERSHIP.search(" ".join(without_comments(word) for word in words))
+def may_restore(template: PodTemplate) -> bool:
+    """Whether the command of a container restores a snapshot."""
+    return any(_change(each.command_line, _RESTORE) for each in template.all_containers)
+
+
+def _change(words: list[str], command: re.Pattern[str] = _MEMBERSHIP) -> str:
+    match = command.search(" ".join(without_comments(word) for word in words))
     return match[0] if match else ""

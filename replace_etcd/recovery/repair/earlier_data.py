@@ -25,6 +25,7 @@ from replace_etcd.diagnosis.changes.earlier_data import (
     place_under,
     question_about,
 )
+from replace_etcd.diagnosis.etcd_start import may_restore
 from replace_etcd.diagnosis.evidence.pending_changes import edited_template
 from replace_etcd.diagnosis.repair.never_formed import move_that_hides_data
 from replace_etcd.etcd.quorum import quorum
@@ -103,7 +104,7 @@ def _check_empty_cluster(
     elsewhere = [*earlier_volumes(observed), *_unused_claims(observed, claims or [])]
     signs = [*on_volumes, *elsewhere]
     to_data = _advice_to_recover(volumes) if on_volumes else TO_EARLIER_VOLUMES
-    if _may_restore(edited_template(observed, repair.edits)):
+    if may_restore(edited_template(observed, repair.edits)):
         doubt = "no member's data was found, and it is not known whether the start script restores a snapshot"
         question = _question_about_script(repair).otherwise(f"for other data, {to_data}" if signs else "")
         return [Check.refuse(NAME, [doubt, *signs], question)]
@@ -118,10 +119,6 @@ def _check_empty_cluster(
             Check.warn(NAME, f"the members' volumes have none, but {enumerated(unread)} may not be listed")
         ]
     return [Check.ok(NAME, "the volumes, the claims and the earlier templates are those of a new cluster")]
-
-
-def _may_restore(template: PodTemplate) -> bool:
-    return any("snapshot restore" in " ".join(each.command_line) for each in template.all_containers)
 
 
 def _question_about_script(repair: Repair) -> Remedy:

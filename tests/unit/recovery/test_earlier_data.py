@@ -207,10 +207,11 @@ def test_one_member_without_data_shows_no_move():
     assert "The data directory has changed" not in assess(with_late_pods(2)).summary
 
 
+@pytest.mark.parametrize("space", [" ", " \t "])
 @pytest.mark.parametrize("traces", [["backup.db"], []])
-def test_script_that_restores_a_snapshot_is_not_said_to_form_an_empty_cluster(traces):
+def test_script_that_restores_a_snapshot_is_not_said_to_form_an_empty_cluster(traces, space):
     etcd = Installed(command=["sh", "-c", "etcdctl snapshot restore /data/backup.db; exec etcd"])
-    etcd = etcd.change(command=["sh", "-c", "etcdutl snapshot restore /data/backup.db; exec etcd"])
+    etcd = etcd.change(command=["sh", "-c", f"etcdutl snapshot{space}restore /data/backup.db; exec etcd"])
     observed = etcd.observation(crashes("Error: unknown command\n") | {"revision": 1})
     check = judged(observed, Searched(traces=traces))
     assert (check.verdict, "would form an empty cluster" in check.evidence) == ("refuse", False)
