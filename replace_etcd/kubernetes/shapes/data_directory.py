@@ -121,8 +121,8 @@ def data_directory_in_container(pod: PodTemplate, container_name: str) -> str:
             f"container {container.name} sets no --data-dir, so its data is wherever the image starts etcd"
         )
     raise DirectoryUnknown(
-        f"the data directory of container {container.name} is not known:"
-        " its manifest, a running etcd and etcd's log do not show it"
+        f"the data directory of container {container.name} is not known: a script or a config file may override the"
+        " manifest, and neither a running etcd nor etcd's log has shown that directory"
     )
 
 

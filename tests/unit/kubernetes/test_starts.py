@@ -165,7 +165,7 @@ async def test_the_survivors_tell_how_to_reach_etcd_and_where_a_crashed_member_h
 @pytest.mark.parametrize("running", [(0, 2), (2,)])
 async def test_a_directory_with_the_ordinal_is_known_only_from_the_members_own_log(tmp_path, running):
     members = Members(tmp_path, running=running, flags="--data-dir=/data/member{ordinal}")
-    with pytest.raises(NotFound, match="is not known"):
+    with pytest.raises(NotFound, match="is not known: a script or a config file may override the manifest"):
         await members.data_path(1)
     members.logs["kube-etcd-1"] = json.dumps(
         {"msg": "Running: ", "args": ["etcd", "--data-dir=/data/member1"]}
