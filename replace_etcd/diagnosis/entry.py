@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from datetime import datetime
+from datetime import datetime, timedelta
 
 from replace_etcd.diagnosis.changes.of_template import Change, Templates
 from replace_etcd.diagnosis.evidence.case import Case, PodStage
@@ -10,12 +10,16 @@ from replace_etcd.diagnosis.evidence.etcd_messages import LoggedCause
 from replace_etcd.diagnosis.evidence.pod import Finding, Mark, failed_probe
 from replace_etcd.diagnosis.evidence.quoting import quoted
 from replace_etcd.diagnosis.evidence.readiness import stopped_sidecars
+from replace_etcd.etcd.etcdctl import belongs_to
 from replace_etcd.kubernetes.objects import Pod, StatefulSet
 from replace_etcd.kubernetes.shapes.data_directory import data_ends_with_pod
 from replace_etcd.models.etcd_diagnosis import Cause
 from replace_etcd.models.failure import Failure, as_line
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.observation.value import MemberEvidence, Observation
+
+TOGETHER = timedelta(seconds=10)
+"""Objects that the StatefulSet controller creates in one pass are at most this far apart."""
 
 
 @dataclass(frozen=True)
@@ -82,6 +86,8 @@ class Entry:
         clause, said = self.clause.format_map(names), evidence.said and quoted(evidence.said)
         is_unexplained = self.is_symptom or self.kind is Cause.STARTING
         facts = [*evidence.facts, *(_of_sidecars(case) if is_unexplained else [])]
+        if self.kind is Cause.LOST_DATA or (is_unexplained and case.has_only_script_log and _has_run(case)):
+            facts += _of_new_claim(case)
         return Finding(
             self.kind,
             as_line(f"{clause} ({said})" if said else clause, *facts),
@@ -105,6 +111,26 @@ def _of_sidecars(case: Case) -> list[str]:
     """A start script, a probe or the pod's network may depend on a sidecar."""
     stopped = stopped_sidecars(case.member, case.now) if case.stage in PodStage.STARTED else []
     return [f"{each.clause} ({'; '.join(each.evidence)})" for each in stopped]
+
+
+def _has_run(case: Case) -> bool:
+    listed = (case.etcd and case.etcd.majority.members) or []
+    return any(each.started and belongs_to(each, case.member.name) for each in listed)
+
+
+def _of_new_claim(case: Case) -> list[str]:
+    """Somebody may have deleted the claim with the pod. A start script seldom says that it has found no data."""
+    members = case.etcd.members if case.etcd else []
+    created = {each.name: at for each in members if each.claims and (at := each.claims[0].created_at)}
+    own, of_pod = created.get(case.member.name), (case.member.pod or Pod()).created_at
+    if not (own and of_pod) or of_pod - own > TOGETHER:
+        return []
+    oldest = min(created, key=created.__getitem__)
+    fact = (
+        f"its claim {case.member.claims[0].name} is new: it was created for this pod at {own:%Y-%m-%d %H:%M:%S} UTC,"
+        f" and that of {oldest} at {created[oldest]:%Y-%m-%d %H:%M:%S} UTC"
+    )
+    return [fact] if own - created[oldest] > TOGETHER else []
 
 
 def _fate_of_data(member: MemberEvidence) -> str:

@@ -114,6 +114,11 @@ class Logs:
     part_unread: str = ""
     """The error that kept `previous`, `recent` or `beginning` of a running container from being read."""
 
+    @property
+    def since_start(self) -> str:
+        """`current` after `beginning`, which may end within a line. The lines between them were not read."""
+        return f"{self.beginning}\n{self.current}" if self.beginning else self.current
+
 
 @dataclass(frozen=True)
 class Compared:

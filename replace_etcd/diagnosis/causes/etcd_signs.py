@@ -1,5 +1,6 @@
 """The signs of the causes of the whole etcd. Each returns its evidence and remedy if its docstring holds. No I/O."""
 
+from collections import Counter
 from collections.abc import Callable
 from dataclasses import replace
 
@@ -30,8 +31,10 @@ from replace_etcd.diagnosis.changes.earlier_data import (
 from replace_etcd.diagnosis.changes.of_template import change_for
 from replace_etcd.diagnosis.evidence.case import Case, PodStage
 from replace_etcd.diagnosis.evidence.clues import unless_quoted
+from replace_etcd.diagnosis.evidence.etcd_log import cluster_mismatch
 from replace_etcd.diagnosis.evidence.lost_quorum import may_regain_quorum, pods_held_back
 from replace_etcd.diagnosis.evidence.pod import Finding, Mark, has_failed_probes
+from replace_etcd.diagnosis.evidence.quoting import quoted
 from replace_etcd.diagnosis.incident import ObservedIncident
 from replace_etcd.diagnosis.repair import membership, service
 from replace_etcd.diagnosis.repair.alarms import Statuses, killed_for_alarm, remedy_to_end_corrupt_alarm
@@ -57,6 +60,15 @@ START_ANEW = (
     Remedy.of("rename member/ in the data directory of each pod, such as to member.old")
     .because("etcd keeps the peer URLs of its first start in member/, and there are no keys to restore")
     .then("delete the pods")
+)
+SEPARATE_STARTS = (
+    "That happens if members are first started, or restored, with different values of --initial-cluster or"
+    " --initial-cluster-token."
+)
+SAME_OPTIONS = Remedy.of("give all members the same values of these two options")
+ONE_CLUSTER = Remedy.of(
+    "recover the members as one cluster",
+    why="a recovery examines every volume, and lets you choose whose data is right before any change",
 )
 KEEPS_DATA = "a recovery starts each pod with its own data, and restores nothing"
 STARTS_HELD_BACK = Remedy.of("start the pods that OrderedReady holds back", why=KEEPS_DATA)
@@ -205,6 +217,8 @@ def _obstacle_to_forming(incident: ObservedIncident, found: EtcdDiagnosis) -> Ex
         return Explanation([text], repair or remedy_to_change_by_hand(observed.stateful_set, change))
     if not repair and (unpublished := unpublished_names(incident, found)):
         return unpublished
+    if not repair and (clusters := _about_clusters(observed)):
+        return Explanation(clusters, SAME_OPTIONS.followed_by(START_ANEW))
     if not repair and (renamed := peer_urls.former_urls(observed)):
         return Explanation([renamed[0]], START_ANEW)
     remedy = repair or remedy_to_repair(incident, findings)
@@ -212,6 +226,34 @@ def _obstacle_to_forming(incident: ObservedIncident, found: EtcdDiagnosis) -> Ex
     if found.clues and not repair:
         return Explanation([*unless_quoted(findings), findings], remedy, clues=found.clues)
     return Explanation([findings], remedy)
+
+
+def separate_clusters(incident: ObservedIncident, found: EtcdDiagnosis) -> Explanation | None:
+    """The members belong to several clusters, and none has a majority. So no single member is the wrong one."""
+    observed = incident.observed
+    if found.cure is not Cure.RESTORE or not (causes := _about_clusters(observed)):
+        return None
+    others = {pod: each for pod, each in incident.own_causes.items() if each.cause is not Cause.OTHER_CLUSTER}
+    leading = [pod for pod, status in observed.statuses.items() if status.leader_id == status.member_id]
+    state = [
+        "None of these clusters has a majority of the pods.",
+        f"A write to {enumerated(leading)} does not reach the other clusters." if leading else "",
+    ]
+    basis = found.model_copy(update=account_of(others, state=state))
+    return Explanation(causes, by_recovery(observed, ONE_CLUSTER), basis=basis)
+
+
+def _about_clusters(observed: Observation) -> list[str]:
+    """Describe the members' cluster IDs; nothing if one cluster and the members without a known ID may be a quorum."""
+    logged = {each.name: said for each in observed.members if (said := cluster_mismatch(each.logs.recent))}
+    ids = {pod: cluster for pod, (_, cluster) in logged.items() if cluster}
+    ids |= {pod: status.cluster_id for pod, status in observed.statuses.items()}
+    sizes, unknown = Counter(ids.values()), len(observed.members) - len(ids)
+    if len(sizes) < 2 or max(sizes.values()) + unknown >= observed.quorum:
+        return []
+    clusters = enumerated([f"{pod} has {cluster}" for pod, cluster in sorted(ids.items())])
+    rejection = f", and reject each other ({quoted(min(logged.values())[0])})" if logged else ""
+    return [f"The members have different cluster IDs{rejection}: {clusters}.", SEPARATE_STARTS]
 
 
 def released_volumes(incident: ObservedIncident, found: EtcdDiagnosis) -> Explanation | None:

@@ -7,10 +7,11 @@ from datetime import datetime, timedelta
 
 from replace_etcd.diagnosis.entry import Evidence, Sign
 from replace_etcd.diagnosis.evidence.case import Case
-from replace_etcd.diagnosis.evidence.etcd_log import error_of_script, last_lines
+from replace_etcd.diagnosis.evidence.etcd_log import error_of_script, last_lines, repeated_error
 from replace_etcd.diagnosis.evidence.pod import (
     BEING_CREATED,
     IMAGE_REASONS,
+    Mark,
     blocking_taints,
     describe_exit,
     events_about,
@@ -27,6 +28,9 @@ from replace_etcd.observation.replica import ATTACHED, PULLING
 
 SCHEDULING, DELETION, CREATION = timedelta(minutes=1), timedelta(minutes=5), timedelta(minutes=10)
 """How long each stage may take. The creation includes the pull of an image, and a volume's move from a lost node."""
+LOOKUP = timedelta(minutes=1)
+"""The cluster's DNS may deny the name of a new pod for 30 seconds."""
+FAILED_LOOKUP = r"(?i)no such host|NXDOMAIN|name or service not known|unknown host|(?:not|n't|to) resolve"
 OF_MOUNTS = ("FailedMount", "FailedMapVolume", "FailedMountOnFilesystemMismatch", "FileSystemResizeFailed")
 OF_SANDBOX = ("FailedCreatePodSandBox", "FailedPodSandBoxStatus", "NetworkNotReady")
 OF_KUBELET = (
@@ -260,9 +264,17 @@ def last_warning(case: Case) -> Evidence:
 
 
 def init_log(case: Case) -> Evidence:
-    """The end of the init container's log."""
-    lines = last_lines(case.member.logs.current or case.member.logs.previous)
-    return Evidence(lines[-1] if lines else "", log=lines)
+    """The error at which the init container is stuck, or else the end of its log."""
+    log = case.member.logs.current or case.member.logs.previous
+    lines, error = last_lines(log), repeated_error(log)
+    return Evidence(error or "".join(lines[-1:]), log=lines, marks=Mark.QUOTES_ERROR if error else Mark.NONE)
+
+
+def init_lookup(case: Case) -> Evidence | None:
+    """An init container has long been failing to resolve a name, although a majority has got past that container."""
+    has_waited = _after(case, case.container.running_since, LOOKUP) < case.now
+    is_alone = case.etcd and case.etcd.has_majority and not init_failure(case)
+    return saying(init_log, FAILED_LOOKUP)(case) if has_waited and is_alone else None
 
 
 def init_failure(case: Case) -> Evidence | None:

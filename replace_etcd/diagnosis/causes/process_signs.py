@@ -23,6 +23,7 @@ from replace_etcd.diagnosis.evidence.etcd_log import (
     last_lines,
     last_remark,
     last_slow_sync,
+    repeated_error,
     slow_syncs,
     unfinished_defragmentation,
 )
@@ -445,12 +446,9 @@ def script_needs_quorum(case: Case) -> Evidence | None:
     etcd, text = case.etcd, " ".join(case.member.own_container.command_line)
     if etcd is None or not case.has_only_script_log or "etcdctl" not in text or "member add" in text:
         return None
-    error, lines = error_of_script(case.log), last_lines(case.log)
-    is_stuck = error == lines[-1] or (error in lines and case.log.count(error) > 1)
+    error, lines = repeated_error(case.log), last_lines(case.log)
     may_have_quorum = sum(map(may_serve, states_in(etcd).values())) >= etcd.quorum
-    return (
-        Evidence(error, log=lines) if is_stuck and _NO_QUORUM.search(error) and not may_have_quorum else None
-    )
+    return Evidence(error, log=lines) if _NO_QUORUM.search(error) and not may_have_quorum else None
 
 
 def script_of_one_member(case: Case) -> Evidence | None:
@@ -485,10 +483,10 @@ def script(case: Case) -> Evidence | None:
     """
     names = {"progress": HAS_NOT_STARTED if case.is_port_closed else MAY_HAVE_STARTED}
     if case.has_only_script_log:
-        lines = last_lines(case.log)
-        says_why = case.log.count(lines[-1]) > 1 or lines[-1] == error_of_script(case.log)
+        lines, error = last_lines(case.log), repeated_error(case.log)
+        says_why = error or case.log.count(lines[-1]) > 1
         marks = _marks_of_script(case) | (Mark.QUOTES_ERROR if says_why else Mark.NONE)
-        return Evidence(lines[-1], log=lines, names=names, marks=marks)
+        return Evidence(error or lines[-1], log=lines, names=names, marks=marks)
     is_silent = not (case.log or case.member.logs.unread or case.member.container_status.is_ready)
     is_late = case.stage is PodStage.SILENT and case.seconds_running >= STARTUP_SECONDS
     has_no_etcd = is_silent and is_late and case.is_port_closed and isinstance(state_in(case), Down)
@@ -499,7 +497,7 @@ def script(case: Case) -> Evidence | None:
 def hidden_start(case: Case) -> Evidence | None:
     """The script has started etcd in the background, with its log elsewhere, and waits until a probe ends it."""
     evidence = script(case)
-    is_hidden = evidence and evidence.said.endswith(BEFORE_HIDDEN_START)
+    is_hidden = evidence and "".join(evidence.log).endswith(BEFORE_HIDDEN_START)
     has_waited = (
         failed_probe(case.member)
         if case.stage is PodStage.EXITED

@@ -72,8 +72,7 @@ def _ruled_out(observed: Observation) -> Iterator[str]:
 
 def logged_urls(member: MemberEvidence) -> list[str]:
     """Return the peer URLs that the member dials, which are those in its data; none if its log does not show them."""
-    # The beginning of a log may end within a line.
-    return logged_peer_urls(f"{member.logs.beginning}\n{member.logs.current}{member.logs.recent}")
+    return logged_peer_urls(member.logs.since_start + member.logs.recent)
 
 
 def _has_tried_own_urls(member: MemberEvidence, observed: Observation) -> bool:

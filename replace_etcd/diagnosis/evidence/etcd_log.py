@@ -239,6 +239,13 @@ def logged_cluster_ids(text: str) -> set[str]:
     return {entry.cluster_id for entry in _entries_starting_with(_parse(text), [messages.RESTART])} - {""}
 
 
+def cluster_mismatch(text: str) -> tuple[str, str] | None:
+    """Return a complaint about a peer of another cluster, and the member's own cluster ID if that is logged."""
+    phrases = [each.phrase for each in messages.RUNNING if each.logged_cause is LoggedCause.OTHER_CLUSTER]
+    entries = _entries_starting_with(_parse(text), phrases)
+    return (_shorten(min(each.message for each in entries)), entries[-1].cluster_id) if entries else None
+
+
 def logged_revision(text: str) -> int:
     """Return the revision of the database that etcd has opened at its start; 0 if the log does not show that."""
     opened = _entries_starting_with(_parse(text), [messages.OPENED])
@@ -298,6 +305,12 @@ def error_of_script(text: str) -> str:
         if _FAILURE.search(line) and not (is_progress or _OF_HELP.match(raw)):
             return line
     return ""
+
+
+def repeated_error(text: str) -> str:
+    """Return the error at which a script that still runs is stuck: its last line, or an error that it repeats."""
+    error, lines = error_of_script(text), last_lines(text)
+    return error if error in lines and (error == lines[-1] or text.count(error) > 1) else ""
 
 
 def last_remark(lines: Sequence[str]) -> str:
@@ -487,7 +500,7 @@ def _zap_entry(fields: dict[str, str]) -> _Entry:
         member_id,
         peer_id,
         peer_urls,
-        fields.get("cluster-id", ""),
+        fields.get("cluster-id") or fields.get("local-member-cluster-id", ""),
         fields.get("ts", ""),
         fields.get("took") or fields.get("time spent", ""),
         int(revision) if (revision := fields.get("current-rev", "")).isdecimal() else 0,

@@ -9,7 +9,8 @@ import re
 
 from replace_etcd.diagnosis.changes.earlier_data import Moved, moved_directory
 from replace_etcd.diagnosis.changes.of_template import Change
-from replace_etcd.diagnosis.evidence.etcd_log import last_error, logged_revision
+from replace_etcd.diagnosis.etcd_start import may_restore
+from replace_etcd.diagnosis.evidence.etcd_log import cluster_mismatch, last_error, logged_revision
 from replace_etcd.diagnosis.evidence.etcd_messages import NOBODY_TO_JOIN
 from replace_etcd.diagnosis.evidence.pod import has_failed_probes
 from replace_etcd.kubernetes.objects import NotFound, StatefulSet
@@ -38,9 +39,8 @@ def has_no_history(member: MemberEvidence) -> bool:
     """Whether the member is known to have no data: by its volume, by the term of its votes, or by its last start."""
     if member.never_had_volume:
         return True
-    log = member.logs.current
-    is_restored = logged_revision(log) > 1  # the log of a restored snapshot has term 1, too
-    if member.status or is_restored or _HAS_SERVED.search(member.logs.previous + log):
+    log = member.logs.since_start
+    if member.status or _may_be_restored(member) or _HAS_SERVED.search(member.logs.previous + log):
         return False
     terms = set(_ELECTION.findall(log))
     starts = _AT_START.findall(member.logs.previous + log)
@@ -49,6 +49,15 @@ def has_no_history(member: MemberEvidence) -> bool:
         if terms
         else starts[-1:] == ["false"] and bool(member.logs.previous or not member.is_running)
     )
+
+
+def _may_be_restored(member: MemberEvidence) -> bool:
+    """A restored snapshot has term 1, too. Only etcd's start logs the revision, and the kubelet rotates a long log."""
+    log = member.logs.since_start
+    if revision := logged_revision(log):
+        return revision > 1
+    has_sign = cluster_mismatch(log) or (member.pod and may_restore(member.pod))
+    return bool(has_sign) and _AT_START.findall(log)[-1:] != ["false"]
 
 
 def has_history(log: str) -> bool:
@@ -71,7 +80,7 @@ def may_be_empty(observed: Observation) -> bool:
     if looks_empty(observed):
         return True
     for member in observed.members:
-        log = member.logs.previous + member.logs.current
+        log = member.logs.previous + member.logs.since_start
         has_shown_data = has_history(log) or _HAS_SERVED.search(log) or "true" in _AT_START.findall(log)
         has_answered = member.status or member.denies_status
         if (

@@ -2,6 +2,7 @@
 
 import json
 from dataclasses import replace
+from datetime import timedelta
 
 import pytest
 
@@ -10,6 +11,7 @@ from replace_etcd.diagnosis.evidence.etcd_log import error_of_script
 from replace_etcd.diagnosis.evidence.quoting import LONGEST_QUOTE, quoted
 from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.etcd.command_results import CommandOutcome
+from replace_etcd.kubernetes.objects import Claim
 from replace_etcd.models.errors import CommandFailed
 from replace_etcd.models.etcd_diagnosis import ActionKind
 from replace_etcd.observation.value import Logs
@@ -193,3 +195,59 @@ def test_init_container_that_still_runs_is_quoted():
     pod["spec"]["initContainers"] = [{"name": "dns"}]
     summary = ex.diagnosed(ex.silent(pod, logs=Logs("no address yet\n"))).summary
     assert "waits for its init container dns (`no address yet`)" in summary
+
+
+NO_HOST = "lookup etcd-1.etcd.tenant.svc: no such host"
+RETRIES = f"{NO_HOST}\nnext attempt in 5 s\n" * 3
+
+
+def with_running_script(log, seconds):
+    observed = with_scripts("", log, "", pod=ex.pod(ex.running(seconds), restarts=0))
+    first, own, last = observed.members
+    return replace(observed, members=[first, replace(own, logs=Logs(log)), last])
+
+
+def test_script_that_may_have_started_etcd_is_not_awaited_to_start_it():
+    assert assess(with_running_script("setting up\n", 5)).next.remedy.action.startswith(
+        "wait until the member answers"
+    )
+
+
+def test_error_that_a_script_repeats_is_quoted_instead_of_its_last_line():
+    summary = assess(with_running_script(RETRIES, 400)).summary
+    assert (NO_HOST in summary, NOT_KNOWN in summary) == (True, False)
+
+
+@pytest.mark.parametrize(
+    ("log", "seconds", "words"),
+    [
+        (RETRIES, 20, f"waits for its init container dns (`{NO_HOST}`)"),
+        (RETRIES, 90, f"waits for a host name that cannot be resolved (`{NO_HOST}`)"),
+        ("connection refused\nnext attempt\n" * 2, 900, "does not end (`connection refused`)"),
+    ],
+)
+def test_init_container_that_waits_is_quoted_with_its_error(log, seconds, words):
+    statuses = [{"name": "dns", "state": ex.running(seconds)}]
+    pod = ex.pod({"waiting": {"reason": "PodInitializing"}}, initContainerStatuses=statuses)
+    pod["spec"]["initContainers"] = [{"name": "dns"}]
+    summary = ex.diagnosed(ex.silent(pod, logs=Logs(log))).summary
+    assert (words in summary, NOT_KNOWN in summary) == (True, False)
+
+
+@pytest.mark.parametrize(
+    ("own_claim", "other_claims", "is_new"), [(10, 600, True), (10, 10, False), (300, 600, False)]
+)
+def test_claim_is_new_if_it_came_with_the_pod_and_after_the_other_claims(own_claim, other_claims, is_new):
+    def aged(minutes):
+        return {"creationTimestamp": (ex.NOW - timedelta(minutes=minutes)).isoformat()}
+
+    observed = with_running_script("Bootstrapping a new cluster\n", 600)
+    members = [
+        replace(
+            each,
+            pod=each.pod.with_metadata(aged(10)),
+            claims=[Claim({"metadata": {"name": f"data-{each.name}"} | aged(minutes)})],
+        )
+        for each, minutes in zip(observed.members, (other_claims, own_claim, other_claims), strict=True)
+    ]
+    assert ("its claim data-etcd-1 is new" in assess(replace(observed, members=members)).summary) == is_new
