@@ -31,7 +31,12 @@ from replace_etcd.observation.namespace import find_budget
 from replace_etcd.observation.observe import HURRIED, observe, read_objects
 from replace_etcd.observation.permissions import missing_rights
 from replace_etcd.observation.surroundings import read_nodes
-from replace_etcd.preflight.credentials.rights import (
+from replace_etcd.preflight.admin_cluster import refuse_closed_namespace
+from replace_etcd.preflight.budget import examine_budget
+from replace_etcd.preflight.cause import warn_of_unread_logs
+from replace_etcd.preflight.facts import Manifest, Unfinished
+from replace_etcd.preflight.node import observe_holders, report_holders
+from replace_etcd.preflight.rights import (
     GRANT,
     GRANT_LIST,
     common_rights,
@@ -40,13 +45,8 @@ from replace_etcd.preflight.credentials.rights import (
     rights,
     with_names,
 )
-from replace_etcd.preflight.facts import Manifest, Unfinished
-from replace_etcd.preflight.members.cause import warn_of_unread_logs
-from replace_etcd.preflight.members.survivors import warn_of_etcd_version
-from replace_etcd.preflight.node_holders import report_holders
-from replace_etcd.preflight.stages.closed_namespace import refuse_closed_namespace
-from replace_etcd.preflight.stages.objects import ExaminedObjects, examine_budget
-from replace_etcd.preflight.stages.site import observe_holders
+from replace_etcd.preflight.stateful_set import ExaminedObjects
+from replace_etcd.preflight.survivors import warn_of_etcd_version
 from replace_etcd.preflight.template import examine_as_written, judge
 from replace_etcd.runtime.gather import gather
 from replace_etcd.runtime.time_limit import OutOfTime, time_limit

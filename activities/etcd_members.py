@@ -65,7 +65,7 @@ from replace_etcd.models.steps import (
 )
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.preflight.recheck import Moment, recheck_before_change
-from replace_etcd.preflight.trials.volume import must_be_wipeable
+from replace_etcd.preflight.wipe import must_be_wipeable
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.record.traces import traces_of
 from replace_etcd.record.watchdog import delete_pod_without_existing, watchdog_of_edit

@@ -42,7 +42,7 @@ from replace_etcd.models.steps import StepResult
 from replace_etcd.models.target import UNSEEN, ReplacementTarget
 from replace_etcd.observation.reading import if_permitted
 from replace_etcd.observation.replica import now_of
-from replace_etcd.preflight.credentials.rights import GRANT_LIST
+from replace_etcd.preflight.rights import GRANT_LIST
 from replace_etcd.record.config_map import record_data
 from replace_etcd.record.letting_go import find_deleted
 from replace_etcd.record.node_holders import read_record, release_from_gone_holders

@@ -36,9 +36,8 @@ from replace_etcd.models.failure import Failure
 from replace_etcd.models.steps import LeftInPlace, SnapshotInput, StepInput, UtilityPodReady
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.observation.planned import with_own_volume
-from replace_etcd.preflight.storage.volume import ANOTHER_IMAGE
-from replace_etcd.preflight.trials.learner_pod import differences_from_own_pod, must_reach_survivors
-from replace_etcd.preflight.trials.utility_pod import missing_tools
+from replace_etcd.preflight.learner_pod import differences_from_own_pod, must_reach_survivors
+from replace_etcd.preflight.wipe import ANOTHER_IMAGE, missing_tools
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.runtime.gather import gather
 from replace_etcd.snapshot.in_pod import SnapshotInPod

@@ -33,9 +33,9 @@ from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.steps import StepInput, StepResult
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.observation.replica_pods import pods_of_replacement
-from replace_etcd.preflight.storage.new_volume import IN_PLACE_INSTEAD
-from replace_etcd.preflight.trials.pods import try_images
-from replace_etcd.preflight.trials.volume import try_volume
+from replace_etcd.preflight.new_pod import try_images
+from replace_etcd.preflight.new_volume import IN_PLACE_INSTEAD
+from replace_etcd.preflight.wipe import try_volume
 from replace_etcd.record.fence import fenced
 from replace_etcd.runs.situations import failure_of_checks
 from replace_etcd.runtime.gather import gather

@@ -17,8 +17,8 @@ from replace_etcd.models.steps import PreflightResult
 from replace_etcd.observation.reading import read_once
 from replace_etcd.observation.remains import what_remains
 from replace_etcd.preflight.attempt import TRIES, PreflightAttempt
+from replace_etcd.preflight.members import HELD_BACK
 from replace_etcd.preflight.plan import plan_replacement
-from replace_etcd.preflight.trials import held_back
 from replace_etcd.steps.step import MONTH, step
 
 
@@ -41,7 +41,7 @@ class PreflightActivities(Activities):
             may_be_retried=info.attempt < TRIES,
         )
         plan = await plan_replacement(attempt)
-        created = [check.evidence for check in plan.checks if check.name == held_back.NAME]
+        created = [check.evidence for check in plan.checks if check.name == HELD_BACK]
         left = [*created, *await what_remains(self._tools, request.user_cluster)]
         # A workflow cannot read settings, so `as_made_by` adds the worker's cluster and its policy for approvals.
         return PreflightResult.of(

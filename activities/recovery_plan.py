@@ -66,11 +66,10 @@ from replace_etcd.observation.namespace import state_of_owner
 from replace_etcd.observation.observe import BRIEFLY, observe, read_objects, with_every_key_compared
 from replace_etcd.observation.replica import with_unused_volumes
 from replace_etcd.observation.value import Observation
-from replace_etcd.preflight.credentials.root_identity import refuse_without_client_pod
+from replace_etcd.preflight.admin_cluster import refuse_closed_namespace
+from replace_etcd.preflight.authentication import refuse_without_client_pod, start_client_pod
 from replace_etcd.preflight.facts import RootClient
-from replace_etcd.preflight.stages.closed_namespace import refuse_closed_namespace
-from replace_etcd.preflight.stages.members import COMPARISON_SECONDS
-from replace_etcd.preflight.trials.client_pod import start_client_pod
+from replace_etcd.preflight.members import COMPARISON_SECONDS
 from replace_etcd.record.fence import fenced
 from replace_etcd.record.node_holders import read_record
 from replace_etcd.record.unfinished_replacement import with_unfinished_replacement

@@ -19,8 +19,7 @@ from replace_etcd.models.errors import NotTried, PreconditionFailed, Replacement
 from replace_etcd.models.failure import as_one
 from replace_etcd.models.plan import Check
 from replace_etcd.models.steps import BudgetInput, StepInput
-from replace_etcd.preflight.attempt import PreflightAttempt
-from replace_etcd.preflight.failed_check import remedy_for_failed_check
+from replace_etcd.preflight.attempt import PreflightAttempt, remedy_for_failed_check
 from replace_etcd.record.config_map import new_record
 from replace_etcd.runtime.gather import gather
 from replace_etcd.steps.step import report_progress

@@ -44,11 +44,10 @@ from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.steps import SnapshotInput, StepInput
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.preflight.attempt import PreflightAttempt
-from replace_etcd.preflight.storage.volume import WIPE
-from replace_etcd.preflight.trials.certificates import check_in_utility_pod
-from replace_etcd.preflight.trials.learner_pod import differences_by_admission, must_reach_survivors
-from replace_etcd.preflight.trials.utility_pod import check_image
-from replace_etcd.preflight.trials.volume import EXEC_SECONDS, try_volume
+from replace_etcd.preflight.certificates import check_in_utility_pod
+from replace_etcd.preflight.learner_pod import differences_by_admission, must_reach_survivors
+from replace_etcd.preflight.own_pods import check_image
+from replace_etcd.preflight.wipe import EXEC_SECONDS, WIPE, try_volume
 from replace_etcd.recovery.etcd_files.database import File, in_blocks, states_of
 from replace_etcd.runtime.gather import gather
 from replace_etcd.snapshot.in_pod import SnapshotInPod

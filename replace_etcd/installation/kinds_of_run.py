@@ -12,7 +12,7 @@ from replace_etcd.models.plan import Check
 from replace_etcd.models.recovery import RECORD_SUFFIX
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.observation.permissions import Right, missing_rights
-from replace_etcd.preflight.credentials import rights
+from replace_etcd.preflight import rights
 from replace_etcd.recovery.target import RIGHTS
 from replace_etcd.settings import Settings
 from replace_etcd.steps.toolbox import Toolbox

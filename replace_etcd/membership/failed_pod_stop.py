@@ -40,7 +40,7 @@ from replace_etcd.observation.planned import with_own_volume
 from replace_etcd.observation.replica import now_of
 from replace_etcd.observation.value import Compared
 from replace_etcd.preflight import history
-from replace_etcd.preflight.trials.utility_pod import list_volume
+from replace_etcd.preflight.wipe import list_volume
 from replace_etcd.record.fence import Attempt
 from replace_etcd.recovery.restore.only_copy import JudgedVolume, compare_with_survivors
 from replace_etcd.steps.step import report_progress

@@ -13,7 +13,7 @@ from replace_etcd.kubernetes.shapes.config_maps import ConfigMaps
 from replace_etcd.models.errors import CannotStart
 from replace_etcd.models.failure import Failure
 from replace_etcd.observation.namespace import observe_references
-from replace_etcd.preflight.pods.own_pod import FIX, missing_references, why_not_started
+from replace_etcd.preflight.successor import FIX, missing_references, why_not_started
 from replace_etcd.steps.toolbox import Toolbox
 
 LASTING_SECONDS = 10.0

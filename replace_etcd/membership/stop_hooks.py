@@ -17,7 +17,7 @@ from replace_etcd.observation.files import Text
 from replace_etcd.observation.observe import read_objects
 from replace_etcd.observation.value import Unread
 from replace_etcd.observation.whole_etcd import revisions_of
-from replace_etcd.preflight.trials.hooks import hooks_of
+from replace_etcd.preflight.image_scripts import hooks_of
 from replace_etcd.recovery.password.logins import OwnLogins
 from replace_etcd.steps.toolbox import Toolbox
 

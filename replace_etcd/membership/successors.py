@@ -23,8 +23,8 @@ from replace_etcd.models.recovery import Target
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.repair import Edit
 from replace_etcd.observation.own_pod import Succession, observe_succession, read_present_pods, read_quotas
-from replace_etcd.preflight.pods import own_pod
-from replace_etcd.preflight.trials.own_pod import try_containers, try_own_pod, try_quota, try_scheduler
+from replace_etcd.preflight import successor
+from replace_etcd.preflight.successor import try_containers, try_own_pod, try_quota, try_scheduler
 from replace_etcd.recovery.volumes.pod import LABEL
 from replace_etcd.runtime.gather import gather
 from replace_etcd.steps.toolbox import Toolbox
@@ -61,7 +61,7 @@ async def why_successors_cannot_start(
         admitted, failure = await _try_creation(tools, successions, _passing_pods(successions))
         if failure := failure or await _why_not_placed(tools, successions, admitted, without_passing=True):
             return failure
-    failure = _of_pods(successions, map(own_pod.why_references_fail, successions))
+    failure = _of_pods(successions, map(successor.why_references_fail, successions))
     if failure or not starts_containers:
         return failure
     return await _why_containers_fail(tools, successions)
@@ -91,10 +91,10 @@ async def why_own_pod_cannot_start(tools: Toolbox, target: Target, replica: str)
     admitted, failure = await _try_creation(tools, [seen], [])
     if failure := failure or await _why_not_placed(tools, [seen], admitted):
         return failure
-    failure = own_pod.why_references_fail(seen)
-    if not (failure or own_pod.is_start_proved(seen, *admitted)):
-        failure = own_pod.why_not_started(await try_containers(tools, seen) or [])
-    return _of_pods([seen], [failure or own_pod.why_untried(seen)])
+    failure = successor.why_references_fail(seen)
+    if not (failure or successor.is_start_proved(seen, *admitted)):
+        failure = successor.why_not_started(await try_containers(tools, seen) or [])
+    return _of_pods([seen], [failure or successor.why_untried(seen)])
 
 
 async def _observe(
@@ -150,13 +150,13 @@ async def _try_creation(
     answers = await gather(*(try_own_pod(tools, seen, leaving) for seen in successions))
     admitted = [pod for pod, _ in answers]
     failure = _of_pods(
-        successions, map(own_pod.why_not_created, successions, [said for _, said in answers], strict=True)
+        successions, map(successor.why_not_created, successions, [said for _, said in answers], strict=True)
     )
     if failure or len(admitted) < 2:
         return admitted, failure
     quotas = await read_quotas(tools, successions[0].target.user_cluster)
     refusal = await try_quota(tools, admitted, leaving)
-    return admitted, own_pod.why_quota_is_exceeded(admitted, leaving, quotas, refusal)
+    return admitted, successor.why_quota_is_exceeded(admitted, leaving, quotas, refusal)
 
 
 async def _why_not_placed(
@@ -169,15 +169,15 @@ async def _why_not_placed(
     """Return why a pod cannot be scheduled. Other nodes are read only if the pod does not fit on its member's node."""
     successions = _without_passing(successions) if without_passing else successions
     if all(seen.nodes is not None for seen in successions):
-        if not any(own_pod.why_not_scheduled(successions, admitted)):
+        if not any(successor.why_not_scheduled(successions, admitted)):
             return None
         first, pods = successions[0], [seen.own for seen in successions]
         wider = await _observe_pods(tools, first.target, first.stateful_set, pods, may_move=True)
         wider = _without_passing(wider) if without_passing else wider
-        return _of_pods(wider, own_pod.why_not_scheduled(wider, admitted))
+        return _of_pods(wider, successor.why_not_scheduled(wider, admitted))
     pairs = zip(successions, admitted, strict=True)
     verdicts = await gather(*(try_scheduler(tools, seen, pod) for seen, pod in pairs))
-    return _of_pods(successions, map(own_pod.why_trial_not_scheduled, successions, verdicts, strict=True))
+    return _of_pods(successions, map(successor.why_trial_not_scheduled, successions, verdicts, strict=True))
 
 
 async def _why_containers_fail(tools: Toolbox, successions: Sequence[Succession]) -> Failure | None:
@@ -186,13 +186,13 @@ async def _why_containers_fail(tools: Toolbox, successions: Sequence[Succession]
     If a quota lacks room for all trial Pods at once, the running members are tried again one by one.
     """
     results = await gather(*(try_containers(tools, seen) for seen in successions))
-    if failure := _of_pods(successions, [own_pod.why_not_started(problems or []) for problems in results]):
+    if failure := _of_pods(successions, [successor.why_not_started(problems or []) for problems in results]):
         return failure
     untried = [seen for seen, problems in zip(successions, results, strict=True) if problems is None]
     for seen in untried:
         is_running = seen.current and seen.current.container(seen.target.container).is_running
         if is_running and (problems := await try_containers(tools, seen, is_required=True)):
-            return _of_pods([seen], [own_pod.why_not_started(problems)])
+            return _of_pods([seen], [successor.why_not_started(problems)])
     return None
 
 

@@ -1,5 +1,6 @@
-"""The checks that run before a replacement changes anything. `plan.py` is the place to begin.
+"""The checks that run before a replacement changes anything. Begin with `plan.py`, which has the order of the subjects.
 
-`stages/` observes and calls the checks in order, and `trials/` tries what no object shows. Every check is a pure
-function of the values in `facts.py`, and returns its verdicts.
+Each subject has one module. The module begins with the coroutines that observe and try, because what is worth reading
+depends on earlier verdicts. Its checks follow: pure functions that take frozen values, and return their verdicts.
+A *trial* finds out what no object shows, by a dry run, a probe or a short-lived Pod, and leaves nothing behind.
 """

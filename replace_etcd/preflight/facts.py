@@ -1,26 +1,16 @@
-"""The values that the stages of the preflight establish, and that the checks take as arguments."""
+"""The values that several subjects of the preflight share, and that their checks take as arguments."""
 
-from collections.abc import Collection, Iterable
+from collections.abc import Collection
 from dataclasses import dataclass, field, replace
 from datetime import datetime
-from typing import Any, Self
+from typing import Self
 
 from replace_etcd.diagnosis.evidence.pod_deletion import in_pod
 from replace_etcd.etcd.client import BY_HAND_SECONDS
 from replace_etcd.etcd.command_results import NO_PROGRAM
 from replace_etcd.etcd.etcdctl import MemberStatus
 from replace_etcd.kubernetes.kubectl_commands import strategy_afterwards
-from replace_etcd.kubernetes.objects import (
-    Claim,
-    Container,
-    DisruptionBudget,
-    Node,
-    Object,
-    Pod,
-    Resource,
-    StatefulSet,
-)
-from replace_etcd.kubernetes.pods.utility_image import utility_image_fields
+from replace_etcd.kubernetes.objects import Claim, Container, DisruptionBudget, Node, Object, Pod, StatefulSet
 from replace_etcd.kubernetes.shapes.config_maps import ConfigMaps, spec_as_started
 from replace_etcd.kubernetes.shapes.hosted_etcd import is_of_runbook
 from replace_etcd.models.commands import Command, EtcdctlInPod
@@ -28,13 +18,13 @@ from replace_etcd.models.data_volume import ClaimedVolume, DataVolume, PodVolume
 from replace_etcd.models.etcd_diagnosis import Cause, EtcdDiagnosis
 from replace_etcd.models.phase import PAST_THE_REMOVAL, Phase
 from replace_etcd.models.plan import Check, DrainedPod, Evidence, Member, Resume, Verdict
-from replace_etcd.models.plan import Judged as Judged  # noqa: PLC0414 - the checks take all their values from here
 from replace_etcd.models.record import Record
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.steps import LONG_AGO
 from replace_etcd.models.target import OtherMember, ReplacementTarget, Survivor
+from replace_etcd.observation.surroundings import Surroundings
 from replace_etcd.observation.value import Observation, of_objects
-from replace_etcd.preflight.failed_check import remedy_for_failed_check
+from replace_etcd.preflight.attempt import remedy_for_failed_check
 from replace_etcd.settings import Settings
 
 
@@ -142,26 +132,6 @@ class Budget:
     name: str = ""
     """The name for a temporary PDB, if no PDB exists."""
     found: DisruptionBudget | None = None
-
-
-@dataclass(frozen=True)
-class PodNeeds:
-    """What decides the image and the labels of our own Pods."""
-
-    policies: list[Resource] = field(default_factory=list)
-    """The NetworkPolicies of the namespace."""
-    image_has_tools: bool = False
-
-    def target_fields(self, manifest: Manifest, running: Iterable[Pod], settings: Settings) -> dict[str, Any]:
-        """Return the target's fields that describe our Pods. `running` are pods in which etcd has run."""
-        return utility_image_fields(
-            manifest.stateful_set,
-            manifest.etcd_container,
-            list(running),
-            settings,
-            self.policies,
-            has_tools=self.image_has_tools,
-        )
 
 
 @dataclass(frozen=True)
@@ -368,3 +338,56 @@ class Entrypoint:
     def may_exist(self) -> bool:
         """False only if the image is known to have no start scripts."""
         return bool(self.text or self.why_unread)
+
+
+@dataclass(frozen=True)
+class IdentifiedEtcd:
+    """An etcd with a majority, and the member to replace."""
+
+    manifest: Manifest
+    """With the pods as they were when the members were asked."""
+    members: Members
+    replaced: ReplacedMember
+    resumption: Resumption
+    checks: list[Check]
+    client: RootClient = field(default_factory=RootClient)
+
+    @property
+    def replica(self) -> str:
+        """The pod of the member to replace."""
+        return self.replaced.replica
+
+    @property
+    def resume(self) -> Resume | None:
+        """Where the run continues an unfinished replacement."""
+        return self.resumption.resume
+
+    @property
+    def survivor_pods(self) -> dict[str, Pod]:
+        """The survivors' pods, by name."""
+        return self.manifest.pods_of(self.replaced.survivors)
+
+    @property
+    def database_bytes(self) -> int:
+        """The size of the largest database among the survivors."""
+        return max(self.members.statuses[survivor.pod].db_size for survivor in self.replaced.survivors)
+
+
+@dataclass(frozen=True)
+class Unidentified:
+    """What is known of an etcd in which no member can be replaced."""
+
+    checks: list[Check]
+    members: Members | None = None
+    replica: str = ""
+    resume: Resume | None = None
+
+
+@dataclass(frozen=True)
+class Site:
+    """The failed pod's volume and node, and the objects around them."""
+
+    around: Surroundings
+    volume: ReplicaVolume
+    certificates: CertificateMounts
+    node: ReplicaNode

@@ -18,7 +18,7 @@ from replace_etcd.models.steps import DataCompared
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.observation.value import Compared
 from replace_etcd.preflight.procedures.choice import procedure_of
-from replace_etcd.preflight.storage.volume import VolumeTrial
+from replace_etcd.preflight.wipe import VolumeTrial
 
 OLD_HISTORY = "old history"
 NO_PLACE = "the volume has no place to keep that data"

@@ -1,97 +1,138 @@
-"""Preflight: checks the failed pod's volume and node, and the name of the utility Pod."""
+"""The failed pod's node: its cordon, its readiness, and its *holders*, the replacements that have locked it.
 
+A node that is not Ready may still be running the etcd member. That is not a refusal: the run asks later whether the
+machine is off.
+"""
+
+import re
 from dataclasses import replace
+from datetime import datetime
 
-from replace_etcd.kubernetes.kubectl_commands import delete_pod, kubectl
-from replace_etcd.kubernetes.objects import Claim, Node, NotFound, Pod
-from replace_etcd.kubernetes.placement.nodes import deleted_node
+from replace_etcd.kubernetes.edits import cordon
+from replace_etcd.kubernetes.edits.out_of_service import KEY, TAINT_PREFIX, taint_holders, taint_removal
+from replace_etcd.kubernetes.kubectl_commands import kubectl
+from replace_etcd.kubernetes.objects import Lease, Node, Pod
+from replace_etcd.kubernetes.placement.nodes import NODE_LEASES, deleted_node, is_deleted
 from replace_etcd.kubernetes.placement.scheduling import volume_fits
-from replace_etcd.kubernetes.pods.learner_pod import learner_pod_name
 from replace_etcd.kubernetes.pods.places import has_foreign_cordon
-from replace_etcd.kubernetes.pods.rehearsal_pod import rehearsal_pod_name
-from replace_etcd.kubernetes.pods.trial_pod import is_trial
-from replace_etcd.kubernetes.pods.utility_pod import RUN_LABEL
-from replace_etcd.kubernetes.shapes.data_directory import (
-    DirectoryUnknown,
-    locate_data,
-    must_be_of_one_replica,
-)
-from replace_etcd.models.data_volume import ClaimedVolume
-from replace_etcd.models.plan import Check
+from replace_etcd.kubernetes.pods.utility_pod import utility_name
+from replace_etcd.models.errors import ReplacementError
+from replace_etcd.models.plan import Check, Judged, Verdict
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.target import UNSEEN
-from replace_etcd.observation.surroundings import Surroundings
+from replace_etcd.observation.surroundings import Surroundings, observe_surroundings
+from replace_etcd.observation.value import Logs, Observation, Unread
+from replace_etcd.preflight.attempt import PreflightAttempt
+from replace_etcd.preflight.certificates import find_certificates
 from replace_etcd.preflight.facts import (
-    Judged,
-    Manifest,
-    Members,
-    ReplacedMember,
+    CertificateMounts,
+    IdentifiedEtcd,
+    Placement,
     ReplicaNode,
-    ReplicaVolume,
     Resumption,
+    Site,
+    Unfinished,
 )
+from replace_etcd.preflight.new_volume import or_move
 from replace_etcd.preflight.procedure import PlannedProcedure
-from replace_etcd.preflight.storage.claims import remedy_with_new_claim
-from replace_etcd.preflight.storage.new_volume import or_move
+from replace_etcd.preflight.volume import check_alone_on_claim, find_volume, refuse_missing_claim
+from replace_etcd.record.node_holders import Holder, HolderState, examine_holder, holder_names
+from replace_etcd.steps.step import report_progress
+from replace_etcd.steps.toolbox import Toolbox
+
+MAY_STILL_RUN = "the etcd member could still be running on that machine"
+NODE_LOCK = "node lock"
+HOLDER_REMEDIES = {
+    HolderState.ACTIVE: Remedy.of(
+        "wait until that replacement has ended",
+        why="only one replacement at a time locks a node, and the others wait",
+    ),
+    HolderState.GONE: Remedy.of("let the janitor or the next replacement on this node release the node"),
+    HolderState.INTERRUPTED: Remedy.of(
+        "wait a minute or two", why="the janitor restores that replacement and releases the node"
+    ),
+}
 
 
-def find_volume(manifest: Manifest, replica: str, claims: dict[str, Claim]) -> Judged[ReplicaVolume | None]:
-    """Find the volume that holds etcd's data and write-ahead log; None if a member cannot be replaced on it.
-
-    If the data's claim is gone, `refuse_missing_claim` has the verdict.
-    """
+async def examine_site(
+    attempt: PreflightAttempt, procedure: PlannedProcedure, etcd: IdentifiedEtcd, *, is_refused: bool
+) -> Judged[Site | None]:
+    """Find and check the failed pod's *site*: volume, certificates and node. None without a volume or a node."""
+    report_progress("check node")
+    replica = etcd.replica
     try:
-        location = locate_data(manifest.as_started(replica), manifest.container)
-        must_be_of_one_replica(manifest.stateful_set, location)
-    except DirectoryUnknown as error:
-        remedy = (
-            Remedy.of("allow the exec into etcd's pods and the reading of their logs, and plan again")
-            .because(
-                "a script starts etcd, so only a running etcd or the beginning of its log shows the options"
-            )
-            .otherwise("replace this member by hand")
+        around = await observe_around(
+            attempt.tools, etcd.members.observed, replica, etcd.resumption.unfinished
         )
-        return Judged(None, [Check.refuse("volume", str(error), remedy)])
-    except NotFound as error:
-        remedy = Remedy.of("replace this member by hand").because(
-            "replace-etcd needs the data directory and the write-ahead log on one volume",
-            "that volume must be a claim from a volumeClaimTemplate, a hostPath or an emptyDir",
+        procedure.must_see(around)
+    except ReplacementError as error:
+        return Judged(None, [attempt.refusal_for("surroundings", error)])
+
+    volume, checks = find_volume(etcd.manifest, replica, around.claims)
+    if volume is None:
+        return Judged(None, checks)
+    if volume.claim:
+        utility = utility_name(attempt.settings, replica)
+        checks.append(check_alone_on_claim(etcd.manifest, replica, volume.claim.name, around.pods, utility))
+    elif not volume.exists:
+        checks.append(refuse_missing_claim(etcd, is_refused=is_refused))
+
+    try:
+        has_same_mounts = procedure.model.runs_learner_pod and not attempt.request.new_volume
+        certificates, verdicts = await find_certificates(
+            attempt.tools, etcd.manifest, etcd.members, replica, has_same_mounts=has_same_mounts
         )
-        return Judged(None, [Check.refuse("volume", str(error), remedy)])
-    volume = ReplicaVolume(location.data_path, location.log_path, inner_log_path=location.inner_log_path)
-    evidence = f"{location.volume}, data directory {location.data_path!r}"
-    if not isinstance(location.volume, ClaimedVolume):
-        return Judged(replace(volume, pod_volume=location.volume), [Check.ok("volume", evidence)])
-    if claim := claims.get(location.volume.name):
-        return Judged(replace(volume, claim=claim), [Check.ok("volume", f"claim {evidence}")])
-    return Judged(volume, [])
+    except ReplacementError as error:
+        certificates = CertificateMounts()
+        verdicts = [attempt.refusal_for("find certificates", error)]
+    checks += verdicts
+
+    node, verdicts = await _examine_node(attempt, procedure, etcd, around)
+    return Judged(Site(around, volume, certificates, node) if node else None, [*checks, *verdicts])
 
 
-def refuse_missing_claim(
-    manifest: Manifest,
-    members: Members,
-    replaced: ReplacedMember,
-    resumption: Resumption,
-    *,
-    is_refused: bool,
-) -> Check:
-    """Refuse because the claim that the failed pod mounts for its data does not exist."""
-    missing = locate_data(manifest.as_started(replaced.replica), manifest.container).volume
-    remedy = remedy_with_new_claim(members, replaced, resumption, Claim(), is_refused=is_refused)
-    return Check.refuse("volume", f"there is no claim {missing}", remedy)
+async def observe_around(
+    tools: Toolbox, observed: Observation, replica: str, unfinished: Unfinished
+) -> Surroundings:
+    """Read the objects around the replica. For an unscheduled pod, take the node from the unfinished record."""
+    record = unfinished.record
+    last_node = record.node if record and record.replica == replica else ""
+    return await observe_surroundings(tools, observed.stateful_set, observed.member(replica), last_node)
 
 
-def check_alone_on_claim(
-    manifest: Manifest, replica: str, claim: str, pods: list[Pod], utility: str
-) -> Check:
-    """Refuse if a pod other than the failed pod or a Pod of a run mounts the claim."""
-    expected = (replica, learner_pod_name(replica), rehearsal_pod_name(replica), utility)
-    users = [pod for pod in pods if claim in pod.claim_names and not is_trial(pod)]
-    others = [pod.name for pod in users if pod.name not in expected]
-    evidence = f"{', '.join(others)} mount {claim}" if others else f"only {replica} mounts {claim}"
-    commands = [delete_pod(manifest.namespace, pod) for pod in others if pod not in manifest.pods]
-    remedy = Remedy.of("delete those pods first", *commands)
-    return Check.require("no other pod on the volume", not others, evidence, remedy)
+async def _examine_node(
+    attempt: PreflightAttempt, procedure: PlannedProcedure, etcd: IdentifiedEtcd, around: Surroundings
+) -> Judged[ReplicaNode | None]:
+    replica = etcd.replica
+    node, checks = find_node(
+        etcd.manifest.pods[replica],
+        procedure,
+        around,
+        etcd.resumption,
+        attempt.request.node,
+        may_move=etcd.replaced.may_move,
+    )
+    if node is None:
+        return Judged(None, checks)
+    if not around.sees_nodes:
+        return Judged(
+            node, [*checks, *check_unseen_node(node.name, etcd.members.observed.member(replica).logs)]
+        )
+    node, verdicts = check_readiness(node, around.lease, etcd.members.observed.now)
+    checks += verdicts
+    try:
+        checks += check_node_holders(
+            await observe_holders(attempt.tools, [node.found], but=attempt.namespace), etcd.resumption
+        )
+    except ReplacementError as error:
+        checks.append(attempt.refusal_for("check node holders", error))
+    return Judged(node, checks)
+
+
+async def observe_holders(tools: Toolbox, nodes: list[Node], but: str = "") -> list[tuple[Node, Holder]]:
+    """Return the replacements that have locked these nodes, except that of the user cluster `but`."""
+    locks = [(node, name) for node in nodes for name in holder_names(node) if name != but]
+    return [(node, await examine_holder(tools, node, name)) for node, name in locks]
 
 
 def find_node(
@@ -170,18 +211,117 @@ def check_cordon(node: Node, *, may_be_ours: bool) -> Judged[ReplicaNode]:
     return Judged(ReplicaNode(node, cordon_is_ours=is_cordoned), checks)
 
 
-def check_utility_pod(
-    namespace: str, name: str, pods: list[Pod], volume: ReplicaVolume, resumption: Resumption
-) -> Judged[str | None]:
-    """Refuse if a pod has the utility Pod's name. If an unfinished replacement has left that pod, return its UID."""
-    pod = next((pod for pod in pods if pod.name == name), None)
-    if pod is None:
-        return Judged(None, [Check.ok("utility Pod", f"the pod name {name} is available")])
-    # The utility Pod of a run with --new-volume mounts no claim.
-    is_of_a_run = resumption.unfinished.record and RUN_LABEL in pod.labels
-    mounts_claim = volume.claim and volume.claim.name in pod.claim_names
-    if resumption.is_half_done and (is_of_a_run or mounts_claim):
-        evidence = f"pod {name} was left by an earlier attempt; it will be deleted and recreated"
-        return Judged(pod.uid, [Check.warn("utility Pod", evidence)])
-    remedy = Remedy.of(f"delete pod {name} first", delete_pod(namespace, name))
-    return Judged(None, [Check.refuse("utility Pod", f"pod {name} already exists", remedy)])
+def check_readiness(node: ReplicaNode, lease: Lease | Unread | None, now: datetime) -> Judged[ReplicaNode]:
+    """Report whether the node is Ready, its taints, and when its kubelet last renewed the Lease."""
+    failed = replace(node, is_ready=False)
+    if is_deleted(node.found):
+        remedy = (
+            Remedy.of("make sure that the machine is off")
+            .because(MAY_STILL_RUN, "the run holds until somebody confirms that the machine is off")
+            .then("confirm that with confirm_node_down")
+        )
+        return Judged(failed, [Check.warn("node", f"{node.name} was deleted from Kubernetes", remedy)])
+    ready = node.found.condition("Ready")
+    is_ready = node.found.is_ready
+    since = ready.last_transition_time or "an unknown time"
+    renewed = describe_lease(None if isinstance(lease, Unread) else lease, now)
+    evidence = f"{node.name} is {'Ready' if is_ready else 'not Ready'} since {since}, {renewed}"
+    if taints := ", ".join(f"{taint.key}:{taint.effect}" for taint in node.found.taints):
+        evidence += f", taints: {taints}"
+    if is_ready:
+        return Judged(node, [Check.ok("node", evidence)])
+    if isinstance(lease, Unread):
+        evidence += f"; without its Lease in {NODE_LEASES}, nothing shows whether the machine is off"
+        remedy = Remedy.of("bring the node back, or let somebody who may read Leases start")
+        return Judged(failed, [Check.refuse("node", evidence, remedy)])
+    remedy = Remedy.of("bring the node back", why=MAY_STILL_RUN).otherwise(
+        "if the machine is off for good, the run holds until somebody confirms that with confirm_node_down"
+    )
+    warning = Check.warn("node", [evidence, ready.message or "no reason given"], remedy)
+    return Judged(replace(failed, lease=lease.renew_time if lease else ""), [warning])
+
+
+def without_confirmation(checks: list[Check], node: ReplicaNode, placement: Placement) -> list[Check]:
+    """Withdraw the confirmation that `check_readiness` advises, if the member cannot leave its node."""
+    if placement.volume_can_move or placement.volume_to_leave:
+        return checks
+    action = "make sure that the machine is off" if is_deleted(node.found) else "bring the node back"
+    remedy = Remedy.of(action, why=MAY_STILL_RUN)
+    return [
+        Check.warn(each.name, each.statements, remedy)
+        if not node.is_ready and (each.name, each.verdict) == ("node", Verdict.WARN)
+        else each
+        for each in checks
+    ]
+
+
+def check_unseen_node(node: str, logs: Logs) -> list[Check]:
+    """For a node that may not be read: refuse if its kubelet sends no log, as the machine may still run the member."""
+    if not re.search(r"dial tcp|error dialing|has not sent|no route to host|No agent available", logs.unread):
+        return []
+    evidence = f"the kubelet of {node} does not answer, and this identity may not read nodes: {logs.unread}"
+    return [Check.refuse("node", evidence, "bring the node back, or let somebody who may read nodes start")]
+
+
+def describe_lease(lease: Lease | None, now: datetime) -> str:
+    """Format how long ago the node's kubelet renewed its Lease."""
+    if lease is None or not lease.renew_time:
+        return "without a lease"
+    age = now - datetime.fromisoformat(lease.renew_time)
+    return f"lease renewed {age.total_seconds():.0f} s ago"
+
+
+def check_node_holders(holders: list[tuple[Node, Holder]], resumption: Resumption) -> list[Check]:
+    """Warn of each other holder. Refuse if an unfinished replacement's cordon would block the new pod."""
+    checks = []
+    for node, holder in holders:
+        blocks = holder.state is HolderState.UNFINISHED and node.is_ready
+        verdict = resumption.refuse_unless_removed if blocks else Check.warn
+        checks.append(verdict(NODE_LOCK, _describe_holder(node, holder), _remedy_for_holder(node, holder)))
+    return checks
+
+
+def report_holders(holders: list[tuple[Node, Holder]]) -> list[Check]:
+    """Report every holder of every node."""
+    checks = [
+        Check.ok(NODE_LOCK, _describe_holder(node, holder))
+        if holder.state is HolderState.ACTIVE
+        else Check.warn(NODE_LOCK, _describe_holder(node, holder), _remedy_for_holder(node, holder))
+        for node, holder in holders
+    ]
+    return checks or [Check.ok(NODE_LOCK, "every node is free for a replacement")]
+
+
+def _describe_holder(node: Node, holder: Holder) -> str:
+    name = holder.user_cluster
+    ways = {
+        "locked": cordon.lock_holder(node) == name,
+        "cordoned": cordon.HOLDER_PREFIX + name in cordon.cordon_holders(node),
+        "tainted": name in taint_holders(node),
+    }
+    how = " and ".join(way for way, applies in ways.items() if applies)
+    return f"the replacement of {name} has {how} {node.name}: {holder.why}"
+
+
+def _remedy_for_holder(node: Node, holder: Holder) -> Remedy:
+    if holder.state is HolderState.UNKNOWN:
+        return remedy_to_release(node, holder.user_cluster)
+    if holder.state is HolderState.UNFINISHED:
+        return Remedy.of(
+            f"start the replacement of {holder.user_cluster} again, so that it continues and releases the node"
+        )
+    return HOLDER_REMEDIES[holder.state]
+
+
+def remedy_to_release(node: Node, user_cluster: str) -> Remedy:
+    """Return the remedy that takes a holder's lock, cordon and taint off the node."""
+    name = node.name
+    keys = [prefix + user_cluster for prefix in (cordon.HOLDER_PREFIX, TAINT_PREFIX, cordon.RUN_PREFIX)]
+    keys += [cordon.NODE_LOCK] if cordon.lock_holder(node) == user_cluster else []
+    untaint = kubectl("", "taint", "node", name, f"{KEY}:NoSchedule-")
+    commands = [untaint] if taint_removal(node, user_cluster) else []
+    if set(cordon.cordon_holders(node)) == {cordon.HOLDER_PREFIX + user_cluster}:
+        commands.append(kubectl("", "uncordon", name))
+    removals = [f"{key}-" for key in keys if key in node.annotations]
+    action = f"release the node, but only if no replacement of {user_cluster} is running or unfinished"
+    return Remedy.of(action, *commands, kubectl("", "annotate", "node", name, *removals))

@@ -1,105 +1,129 @@
-"""The preflight from top to bottom: observe, judge, try, and build the target and the plan."""
+"""The preflight from top to bottom: the order of its subjects, and the plan that their verdicts make."""
 
 import time
 from contextlib import AsyncExitStack
+from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Any
 
 from replace_etcd.diagnosis.advice.combined import first_step
 from replace_etcd.diagnosis.causes.table import incident_of
+from replace_etcd.models.errors import ReplacementError
 from replace_etcd.models.plan import Check, Plan, any_refusal
 from replace_etcd.models.target import ReplacementTarget
+from replace_etcd.observation.files import read_pod_needs
 from replace_etcd.observation.healers import read_healers
 from replace_etcd.preflight.actions import actions_of
+from replace_etcd.preflight.admin_cluster import examine_admin_cluster, refuse_closed_namespace
 from replace_etcd.preflight.attempt import PreflightAttempt
-from replace_etcd.preflight.facts import Placement
-from replace_etcd.preflight.members import snapshot_copy
-from replace_etcd.preflight.members.cause import diagnosis_for_move
-from replace_etcd.preflight.members.isolated_start import diagnosis_after_trial
-from replace_etcd.preflight.pods.placement import without_confirmation
-from replace_etcd.preflight.stages.closed_namespace import refuse_closed_namespace
-from replace_etcd.preflight.stages.full_volume import name_files_of_full_volume
-from replace_etcd.preflight.stages.members import Unidentified, examine_members
-from replace_etcd.preflight.stages.new_pod import examine_successor
-from replace_etcd.preflight.stages.objects import ExaminedObjects, examine_objects, examine_rights
-from replace_etcd.preflight.stages.old_pod import check_old_data, examine_old_pod
-from replace_etcd.preflight.stages.own_pods import try_own_pods
-from replace_etcd.preflight.stages.site import Site, examine_site
-from replace_etcd.preflight.stages.survivors import ConfirmedEtcd, examine_survivors
-from replace_etcd.preflight.stages.target import target_of
-from replace_etcd.preflight.stages.template import examine_template
-from replace_etcd.preflight.trials.isolated_start import try_isolated_starts
+from replace_etcd.preflight.authentication import check_client_secret
+from replace_etcd.preflight.budget import budget_name, examine_budget
+from replace_etcd.preflight.cause import diagnosis_after_trial, diagnosis_for_move, try_isolated_starts
+from replace_etcd.preflight.facts import Budget, Placement, Site, Unidentified
+from replace_etcd.preflight.image_scripts import examine_scripts
+from replace_etcd.preflight.members import examine_members
+from replace_etcd.preflight.new_member import check_new_member, check_probes, examine_service
+from replace_etcd.preflight.new_pod import examine_new_pod
+from replace_etcd.preflight.node import examine_site, without_confirmation
+from replace_etcd.preflight.old_data import check_old_data
+from replace_etcd.preflight.old_pod import examine_old_pod
+from replace_etcd.preflight.own_pods import name_files_of_full_volume, try_own_pods
+from replace_etcd.preflight.pod_volume import check_removal_by_hand
+from replace_etcd.preflight.procedure import NewMemberStart
+from replace_etcd.preflight.rights import examine_rights
+from replace_etcd.preflight.rollout import examine_rollout
+from replace_etcd.preflight.stateful_set import CHECK_OBJECTS, ExaminedObjects, PodNeeds, examine_stateful_set
+from replace_etcd.preflight.survivors import ConfirmedEtcd, examine_survivors, with_snapshot_copy
+from replace_etcd.preflight.target import target_of
+from replace_etcd.preflight.volume import check_claims
 
 
 async def plan_replacement(attempt: PreflightAttempt) -> Plan:
-    """Run every check that has something to examine. The plan has a target only if no check refuses."""
-    objects = await examine_objects(attempt)
-    if objects.is_fatal:  # a mistyped namespace or a missing permission may be the cause
-        is_found = bool(objects.manifest.stateful_set)
-        closed = None if is_found else await refuse_closed_namespace(attempt.tools, attempt.namespace)
-        checks = [closed] if closed else objects.checks + await examine_rights(attempt, objects)
-        return await _refused(attempt, objects, Unidentified([], objects.members), checks)
-    needs_pause = objects.procedure.needs_pause
-    healers = await read_healers(attempt.tools, objects.manifest.stateful_set) if needs_pause else []
-    return (await _plan_for(attempt, objects)).model_copy(update={"healers": healers})
+    """Examine each subject in order, as long as there is something to examine. Only an accepted plan has a target.
 
+    The checks whose remedy removes the member come late, and print that command only if nothing has refused.
+    """
+    cluster = await examine_admin_cluster(attempt)  # and the record
+    objects = await examine_stateful_set(attempt, cluster)  # and its controllers, the procedure and the flag
+    if not objects.is_fatal:
+        objects = await _with_budget_and_needs(attempt, objects)
+    if objects.is_fatal:
+        return await _refused_early(attempt, objects, Unidentified([], objects.members))
+    procedure = objects.procedure
+    if procedure.needs_pause:
+        objects = replace(objects, healers=await read_healers(attempt.tools, objects.manifest.stateful_set))
 
-async def _plan_for(attempt: PreflightAttempt, objects: ExaminedObjects) -> Plan:
     async with AsyncExitStack() as until_the_end:
-        identified = await examine_members(attempt, objects, until_the_end)
-        checks = objects.checks + identified.checks
+        identified = await examine_members(attempt, objects, until_the_end)  # and which member has failed
         if isinstance(identified, Unidentified):
-            checks += await examine_rights(attempt, objects)
-            return await _refused(attempt, objects, identified, checks)
-
-        etcd = await examine_survivors(attempt, objects, identified)
-        checks += etcd.checks
+            return await _refused_early(attempt, objects, identified)
+        etcd = await examine_survivors(attempt, objects, identified)  # and the cause, and the rights
+        checks = objects.checks + identified.checks + etcd.checks
         if etcd.is_fatal:
             return await _refused(attempt, objects, etcd, checks)
 
-        service, verdicts = await examine_template(attempt, objects.procedure, etcd)
-        checks += verdicts
-        site, verdicts = await examine_site(attempt, objects.procedure, etcd, is_refused=any_refusal(checks))
+        checks.append(examine_rollout(procedure, etcd))
+        service = ""
+        if procedure.needs_service(etcd.resumption):
+            service, verdicts = await examine_service(attempt, procedure, etcd)
+            checks += [*verdicts, check_probes(etcd.manifest, procedure, etcd.members.statuses)]
+
+        site, verdicts = await examine_site(attempt, procedure, etcd, is_refused=any_refusal(checks))
         checks += verdicts
         if site is None:
             return await _refused(attempt, objects, etcd, checks)
 
-        placement, verdicts = await examine_old_pod(attempt, objects, etcd, site)
+        placement, verdicts = await examine_old_pod(attempt, objects, etcd, site)  # and a new volume
         checks = without_confirmation(checks, site.node, placement) + verdicts
-        start, verdicts = await examine_successor(
-            attempt, objects, etcd, site, placement, is_refused=any_refusal(checks)
-        )
-        checks = start.corrected(checks) + verdicts
+
+        start = NewMemberStart(procedure)
+        if not etcd.resumption.has_new_voter:
+            checks += check_new_member(procedure, etcd)
+            start, verdicts = await examine_scripts(attempt, procedure, etcd, site.volume)
+            procedure = start.procedure
+            checks = start.corrected(checks) + verdicts
+            may_try = attempt.may_create_pods and not any_refusal(checks)
+            checks += await examine_new_pod(
+                attempt, procedure, etcd, site, placement, needs=objects.needs, may_try=may_try
+            )
+            checks += check_claims(etcd, site, placement, is_refused=any_refusal(checks))
+        checks += check_removal_by_hand(procedure, etcd, site, placement, is_refused=any_refusal(checks))
         checks += check_old_data(attempt.request.source, etcd, site.volume, placement)
 
         if not any_refusal(checks):
             target = target_of(attempt, objects, etcd, site, placement, start=start, service_to_widen=service)
-            target, verdicts = await try_own_pods(attempt, start.procedure, etcd, site, target)
+            target, verdicts = await try_own_pods(attempt, procedure, etcd, site, target)  # and the wipe
             checks += verdicts
         if not any_refusal(checks):
             checks += await try_isolated_starts(attempt, etcd.members, target)
         if any_refusal(checks):
             return await _refused(attempt, objects, etcd, checks, site=site, placement=placement)
-    checks = _with_copy(attempt, etcd, target, checks)
-    return with_target(_plan(etcd, checks, placement), target, _actions(attempt, objects, target))
+    plan = _plan(objects, etcd, with_snapshot_copy(attempt, etcd, target, checks), placement)
+    return with_target(plan, target, _actions(attempt, objects, target))
 
 
-def _with_copy(
-    attempt: PreflightAttempt, etcd: ConfirmedEtcd, target: ReplacementTarget, checks: list[Check]
-) -> list[Check]:
-    """Add to the snapshot's check where the snapshot is copied to."""
-    tools, directory = attempt.tools, attempt.settings.snapshot_dir
-    if directory is None or target.is_removed:
-        return checks
-    survivors = etcd.manifest.pods_of(etcd.replaced.survivors).values()
-    is_optional = tools.has_default_snapshot_dir and not attempt.request.require_snapshot
-    clause = snapshot_copy.describe_copy(
-        etcd.members.observed.health.database_size,
-        directory,
-        is_local=bool(tools.temporal.owner),
-        may_be_later=is_optional and snapshot_copy.may_stay_in_pod(target, survivors),
-    )
-    return snapshot_copy.with_copy(checks, clause)
+async def _with_budget_and_needs(attempt: PreflightAttempt, found: ExaminedObjects) -> ExaminedObjects:
+    manifest = found.manifest
+    checks = found.checks + check_client_secret(manifest, attempt.request.client_secret, attempt.settings)
+    budget = Budget(budget_name(manifest, found.unfinished, attempt.settings))
+    try:
+        budget, verdicts = await examine_budget(attempt.tools, manifest, found.procedure, found.unfinished)
+        checks += verdicts
+        needs = PodNeeds(*await read_pod_needs(attempt.tools, manifest.objects))
+    except ReplacementError as error:
+        checks.append(attempt.refusal_for(CHECK_OBJECTS, error))
+        return replace(found, checks=checks, budget=budget, is_fatal=True)
+    return replace(found, checks=checks, budget=budget, needs=needs)
+
+
+async def _refused_early(attempt: PreflightAttempt, objects: ExaminedObjects, etcd: Unidentified) -> Plan:
+    """Refuse before a member is identified. A mistyped namespace or a missing permission may be the cause."""
+    manifest = objects.manifest
+    is_missing = objects.is_fatal and not manifest.stateful_set
+    if is_missing and (closed := await refuse_closed_namespace(attempt.tools, attempt.namespace)):
+        return await _refused(attempt, objects, etcd, [closed])
+    of_rights = await examine_rights(attempt, manifest, objects.procedure, objects.budget.name)
+    return await _refused(attempt, objects, etcd, objects.checks + etcd.checks + of_rights)
 
 
 async def _refused(
@@ -112,7 +136,7 @@ async def _refused(
     placement: Placement | None = None,
 ) -> Plan:
     file_checks = await name_files_of_full_volume(attempt, objects, etcd, site)
-    plan = _plan(etcd, checks, placement or Placement())
+    plan = _plan(objects, etcd, checks, placement or Placement())
     checks = plan.checks + file_checks
     # While a starting pod could delete its data, one safe first step replaces every remedy that has commands.
     if etcd.members and (first := first_step(incident_of(etcd.members.observed), etcd.members.diagnosis)):
@@ -124,7 +148,9 @@ async def _refused(
     return plan.model_copy(update={"checks": checks, "diagnosis": diagnosis})
 
 
-def _plan(etcd: ConfirmedEtcd | Unidentified, checks: list[Check], placement: Placement) -> Plan:
+def _plan(
+    objects: ExaminedObjects, etcd: ConfirmedEtcd | Unidentified, checks: list[Check], placement: Placement
+) -> Plan:
     plan = Plan(
         diagnosis=etcd.members.diagnosis if etcd.members else None,
         checks=checks,
@@ -133,6 +159,7 @@ def _plan(etcd: ConfirmedEtcd | Unidentified, checks: list[Check], placement: Pl
         free_volumes=placement.free_volumes,
         members=etcd.members.listed if etcd.members else [],
         resume=etcd.resume,
+        healers=objects.healers,
         made_at=datetime.now(UTC),
     )
     if isinstance(etcd, Unidentified):

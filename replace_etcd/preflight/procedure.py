@@ -12,7 +12,7 @@ from replace_etcd.diagnosis.next_action import assess, runs_learners
 from replace_etcd.kubernetes.objects import Node, PersistentVolume, Pod
 from replace_etcd.models.data_volume import PodVolume
 from replace_etcd.models.flag import FlagPlace
-from replace_etcd.models.plan import Check
+from replace_etcd.models.plan import Check, Judged
 from replace_etcd.models.procedures import ReplacementProcedure
 from replace_etcd.models.request import DrainMode, ReplacementRequest
 from replace_etcd.models.target import ReplacementTarget
@@ -24,11 +24,10 @@ from replace_etcd.preflight.actions import Line
 from replace_etcd.preflight.facts import (
     Budget,
     Entrypoint,
-    Judged,
+    IdentifiedEtcd,
     Manifest,
     Members,
     Product,
-    ReplacedMember,
     ReplicaNode,
     ReplicaVolume,
     Resumption,
@@ -129,6 +128,10 @@ class PlannedProcedure(ABC):
     ) -> FlagPlace:
         """Return `--initial-cluster-state` as it was before any edit."""
 
+    def original_flag_of(self, etcd: IdentifiedEtcd) -> FlagPlace:
+        """Return the `original_flag` once the members have answered."""
+        return self.original_flag(etcd.manifest, etcd.resumption.unfinished, etcd.members.statuses)
+
     @property
     def needs_pause(self) -> bool:
         """Whether the run edits the pod template, so that a healer has to be paused."""
@@ -178,12 +181,7 @@ class PlannedProcedure(ABC):
 
     @abstractmethod
     def check_pod_volume(
-        self,
-        manifest: Manifest,
-        volume: PodVolume,
-        node: ReplicaNode,
-        original: FlagPlace,
-        missing: list[str],
+        self, etcd: IdentifiedEtcd, volume: PodVolume, node: ReplicaNode, missing: list[str]
     ) -> list[Check]:
         """Check that the new pod returns to data without a claim. `missing` are permissions to label that pod."""
 
@@ -193,14 +191,7 @@ class PlannedProcedure(ABC):
 
     @abstractmethod
     def check_pod_adds_itself(
-        self,
-        manifest: Manifest,
-        members: Members,
-        replaced: ReplacedMember,
-        resumption: Resumption,
-        *,
-        volume: PodVolume,
-        is_refused: bool,
+        self, etcd: IdentifiedEtcd, volume: PodVolume, *, is_refused: bool
     ) -> list[Check]:
         """For data without a claim: refuse if the failed pod's image could add a member before the pod is deleted."""
 
@@ -212,7 +203,7 @@ class PlannedProcedure(ABC):
 
     @abstractmethod
     def choose_who_adds(
-        self, manifest: Manifest, members: Members, resumption: Resumption, entrypoint: Entrypoint, copy: str
+        self, etcd: IdentifiedEtcd, entrypoint: Entrypoint, copy: str
     ) -> Judged[NewMemberStart | None]:
         """Decide, with the image's start scripts, who adds the new member; None if nothing would add the member."""
 
@@ -235,9 +226,7 @@ class PlannedProcedure(ABC):
         """Return what `plan` will require if the data is on no claim, for the commands that read no pod."""
 
     @abstractmethod
-    def target_fields(
-        self, manifest: Manifest, replaced: ReplacedMember, node: ReplicaNode
-    ) -> dict[str, Any]:
+    def target_fields(self, survivors: dict[str, Pod], node: ReplicaNode) -> dict[str, Any]:
         """Return the fields of the target that only this procedure has."""
 
     @abstractmethod

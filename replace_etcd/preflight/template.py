@@ -20,14 +20,14 @@ from replace_etcd.models.plan import Check, Verdict, any_refusal
 from replace_etcd.models.request import Procedure, ReplacementRequest
 from replace_etcd.observation.lookup import confirmed_etcd, hidden_etcd
 from replace_etcd.observation.namespace import read_options
+from replace_etcd.preflight import pod_volume
 from replace_etcd.preflight.attempt import PreflightAttempt
 from replace_etcd.preflight.facts import Manifest, ReplacedMember, ReplicaVolume, Resumption, Unfinished
-from replace_etcd.preflight.members.joining import check_joining
-from replace_etcd.preflight.pods.new_pod import check_creation, check_old_pod, check_scheduler
+from replace_etcd.preflight.new_member import check_joining, check_probes
+from replace_etcd.preflight.new_pod import check_creation, check_scheduler
+from replace_etcd.preflight.old_pod import check_old_pod
 from replace_etcd.preflight.procedure import PlannedProcedure
-from replace_etcd.preflight.stages.objects import ExaminedObjects, examine_manifest
-from replace_etcd.preflight.stateful_set.new_member import check_probes
-from replace_etcd.preflight.storage import pod_volume
+from replace_etcd.preflight.stateful_set import ExaminedObjects, examine_manifest
 from replace_etcd.steps.toolbox import Toolbox
 
 

@@ -34,10 +34,9 @@ from replace_etcd.observation.planned import with_own_volume
 from replace_etcd.observation.replica import now_of
 from replace_etcd.observation.value import Compared
 from replace_etcd.preflight import history
-from replace_etcd.preflight.members.last_start import last_start
-from replace_etcd.preflight.storage.volume import WIPE, VolumeTrial
-from replace_etcd.preflight.trials.certificates import check_in_utility_pod
-from replace_etcd.preflight.trials.volume import try_volume
+from replace_etcd.preflight.certificates import check_in_utility_pod
+from replace_etcd.preflight.old_data import last_start
+from replace_etcd.preflight.wipe import WIPE, VolumeTrial, try_volume
 from replace_etcd.recovery.restore.only_copy import compare_with_survivors
 from replace_etcd.runs.situations import failure_of_checks
 from replace_etcd.runtime.gather import gather

@@ -25,7 +25,7 @@ from replace_etcd.models.plan import Member
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.steps import StepInput
 from replace_etcd.models.target import ReplacementTarget
-from replace_etcd.preflight.members.rehearsed_start import RehearsedStart
+from replace_etcd.preflight.learner_pod import RehearsedStart
 from replace_etcd.runtime.time_limit import LAST_ERROR
 from replace_etcd.steps.step import report_progress
 from replace_etcd.steps.toolbox import Toolbox

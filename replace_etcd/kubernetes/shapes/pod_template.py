@@ -2,7 +2,7 @@
 
 The flag may be in `args` or `command`, as one token or two, inside a shell script, in the variable
 `ETCD_INITIAL_CLUSTER_STATE` of the container or the script, or in a variable that the command line refers to. etcd does
-not start if both a flag and its variable are set (`replace_etcd.preflight.stateful_set.etcd_start`), and ignores both
+not start if both a flag and its variable are set (`replace_etcd.diagnosis.etcd_start`), and ignores both
 with `--config-file`. The template is refused unless the flag is in exactly one place: after an edit that etcd ignores,
 the new member would start with `new`.
 """

@@ -9,11 +9,11 @@ from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.kubernetes.shapes.data_directory import locate_data
 from replace_etcd.kubernetes.shapes.hosted_etcd import why_not_in_place
 from replace_etcd.models.data_volume import HostPath
-from replace_etcd.models.plan import PROCEDURE, Check
+from replace_etcd.models.plan import PROCEDURE, Check, Judged
 from replace_etcd.models.request import Procedure
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.observation.permissions import InPlaceLimits
-from replace_etcd.preflight.facts import Judged, Manifest, Product, Unfinished
+from replace_etcd.preflight.facts import Manifest, Product, Unfinished
 from replace_etcd.preflight.procedure import PlannedProcedure
 from replace_etcd.preflight.procedures.in_place import PlannedInPlace
 from replace_etcd.preflight.procedures.runbook import PlannedRunbook

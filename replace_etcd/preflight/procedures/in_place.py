@@ -7,41 +7,38 @@ from dataclasses import dataclass, replace
 from typing import Any, Self
 
 from replace_etcd.kubernetes.edits.cordon import must_be_unscheduled
-from replace_etcd.kubernetes.edits.stopped_pod import FINALIZER, is_kept_stopped
+from replace_etcd.kubernetes.edits.stopped_pod import is_kept_stopped
 from replace_etcd.kubernetes.objects import Node, PersistentVolume, Pod
 from replace_etcd.kubernetes.placement.resources import fits_quota_without
-from replace_etcd.kubernetes.pods.learner_pod import learner_pod_name
 from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.kubernetes.shapes.known_shapes import accepts_learners
 from replace_etcd.kubernetes.shapes.pod_template import nothing_to_edit
 from replace_etcd.models.data_volume import PodVolume
 from replace_etcd.models.errors import Forbidden, NotYet, PreconditionFailed
 from replace_etcd.models.flag import FlagPlace
-from replace_etcd.models.plan import TEMPLATE_CHANGE, Check, Verdict
+from replace_etcd.models.plan import TEMPLATE_CHANGE, Check, Judged, Verdict
 from replace_etcd.models.procedures import InPlace
 from replace_etcd.models.request import DrainMode, ReplacementRequest
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.observation.surroundings import Surroundings
 from replace_etcd.observation.value import FailedRead, known
-from replace_etcd.preflight import actions, objects
-from replace_etcd.preflight.actions import Line
-from replace_etcd.preflight.credentials.rights import in_place_rights
+from replace_etcd.preflight import controllers
+from replace_etcd.preflight.actions import Line, in_place_actions
+from replace_etcd.preflight.budget import check_untouched_budget
 from replace_etcd.preflight.facts import (
     Budget,
     Entrypoint,
-    Judged,
+    IdentifiedEtcd,
     Manifest,
-    Members,
     Product,
-    ReplacedMember,
     ReplicaNode,
     ReplicaVolume,
     Resumption,
     Unfinished,
 )
+from replace_etcd.preflight.flag import FLAG
 from replace_etcd.preflight.procedure import Departure, NewMemberStart, PlannedProcedure, ProcedureRights
-from replace_etcd.preflight.stateful_set import controllers
-from replace_etcd.preflight.stateful_set.budget import check_untouched_budget
+from replace_etcd.preflight.rights import in_place_rights
 from replace_etcd.settings import Settings
 
 
@@ -63,7 +60,7 @@ class PlannedInPlace(PlannedProcedure):
         evidence = "not edited: the new member starts in a Pod of ours, or its image adds it"
         return Judged(
             nothing_to_edit(manifest.stateful_set.template, manifest.container),
-            [Check.ok(objects.FLAG, evidence)],
+            [Check.ok(FLAG, evidence)],
         )
 
     def original_flag(
@@ -111,12 +108,7 @@ class PlannedInPlace(PlannedProcedure):
         return False
 
     def check_pod_volume(
-        self,
-        manifest: Manifest,
-        volume: PodVolume,
-        node: ReplicaNode,
-        original: FlagPlace,
-        missing: list[str],
+        self, etcd: IdentifiedEtcd, volume: PodVolume, node: ReplicaNode, missing: list[str]
     ) -> list[Check]:
         return []  # this procedure is chosen only if each pod returns to its node by itself
 
@@ -124,14 +116,7 @@ class PlannedInPlace(PlannedProcedure):
         return []
 
     def check_pod_adds_itself(
-        self,
-        manifest: Manifest,
-        members: Members,
-        replaced: ReplacedMember,
-        resumption: Resumption,
-        *,
-        volume: PodVolume,
-        is_refused: bool,
+        self, etcd: IdentifiedEtcd, volume: PodVolume, *, is_refused: bool
     ) -> list[Check]:
         return []  # the failed pod is stopped before the removal
 
@@ -139,7 +124,7 @@ class PlannedInPlace(PlannedProcedure):
         return True
 
     def choose_who_adds(
-        self, manifest: Manifest, members: Members, resumption: Resumption, entrypoint: Entrypoint, copy: str
+        self, etcd: IdentifiedEtcd, entrypoint: Entrypoint, copy: str
     ) -> Judged[NewMemberStart | None]:
         corrections = {controllers.NAME: f"{controllers.ADDS}, in a Pod that skips the image's scripts"}
         return Judged(NewMemberStart(self, corrections, has_start_scripts=entrypoint.may_exist), [])
@@ -157,10 +142,7 @@ class PlannedInPlace(PlannedProcedure):
     def conditions_without_claim(self) -> list[str]:
         return []
 
-    def target_fields(
-        self, manifest: Manifest, replaced: ReplacedMember, node: ReplicaNode
-    ) -> dict[str, Any]:
-        survivors = manifest.pods_of(replaced.survivors)
+    def target_fields(self, survivors: dict[str, Pod], node: ReplicaNode) -> dict[str, Any]:
         return {
             "in_place": True,
             "revisions": {name: pod.revision or "" for name, pod in survivors.items()},
@@ -169,7 +151,7 @@ class PlannedInPlace(PlannedProcedure):
     def actions(
         self, request: ReplacementRequest, target: ReplacementTarget, *, has_backup: bool
     ) -> list[Line]:
-        return actions.with_new_volume(target) if target.volume_to_leave else _actions_on_same_volume(target)
+        return in_place_actions(target)
 
     def start_options(self, target: ReplacementTarget) -> dict[str, str]:
         return {"procedure": "in-place"}
@@ -211,31 +193,3 @@ def _check_rollouts(manifest: Manifest) -> Check:
     return Check.of(
         name, Verdict.OK, evidence, f"do not upgrade, restart or sync {manifest.name} until the run has ended"
     )
-
-
-def _actions_on_same_volume(target: ReplacementTarget) -> list[Line]:
-    replica = target.replica
-    learner = learner_pod_name(replica)
-    others = target.each_replica[1:]
-    joining = [
-        f"delete pod {learner}, release {replica}, and wait until its image has added it as a new member"
-    ]
-    if target.joining.workflow_adds_member:
-        joining = [
-            f"add {target.member_name} as a {'learner' if target.join_as_learner else 'voter'}, and run it in pod"
-            f" {learner}, which is never Ready, until it is a voter in sync",
-            f"delete pod {learner}, and release {replica}, whose next pod starts on the new data",
-        ]
-    return [
-        actions.widening(target),
-        f"check that {replica} still fails, then stop its pod ({target.pod_uid}), held by the finalizer {FINALIZER}",
-        *(f"stop and hold pod {each.replica} ({each.pod_uid})" for each in others),
-        f"start pod {learner} from the pod template on {target.node}, with {target.data_volume}; its etcd waits",
-        actions.removal(target),
-        *(f"remove member {each.member_id} ({each.member_name})" for each in others if each.member_id),
-        actions.emptying(target),
-        *joining,
-        "verify the result",
-        actions.deletion_of_old_data(target) if target.keeps_old_data else "",
-        *(f"empty the data directory of {each.replica}, and add it in the same way" for each in others),
-    ]

@@ -12,33 +12,28 @@ from replace_etcd.kubernetes.shapes.pod_template import flag_text_in
 from replace_etcd.models.data_volume import PodVolume
 from replace_etcd.models.errors import ReplacementError
 from replace_etcd.models.flag import FlagPlace
-from replace_etcd.models.plan import Check
+from replace_etcd.models.plan import Check, Judged
 from replace_etcd.models.procedures import Runbook
 from replace_etcd.models.request import DrainMode, ReplacementRequest
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.observation.surroundings import Surroundings
 from replace_etcd.observation.value import FailedRead, known
-from replace_etcd.preflight import objects
-from replace_etcd.preflight.actions import Line
-from replace_etcd.preflight.credentials.rights import lock_rights, rights
+from replace_etcd.preflight import controllers, image_scripts, pod_volume
+from replace_etcd.preflight.actions import Line, runbook_actions
+from replace_etcd.preflight.budget import check_editable_budget, check_reconciled_budget
 from replace_etcd.preflight.facts import (
     Budget,
     Entrypoint,
-    Judged,
+    IdentifiedEtcd,
     Manifest,
-    Members,
-    ReplacedMember,
     ReplicaNode,
     ReplicaVolume,
     Resumption,
     Unfinished,
 )
-from replace_etcd.preflight.members.resume import flag_before_edit
+from replace_etcd.preflight.flag import check_flag, flag_before_edit
 from replace_etcd.preflight.procedure import Departure, NewMemberStart, PlannedProcedure, ProcedureRights
-from replace_etcd.preflight.procedures.runbook_actions import runbook_actions
-from replace_etcd.preflight.stateful_set import controllers, image_scripts
-from replace_etcd.preflight.stateful_set.budget import check_editable_budget, check_reconciled_budget
-from replace_etcd.preflight.storage import pod_volume
+from replace_etcd.preflight.rights import lock_rights, rights
 from replace_etcd.settings import Settings
 
 
@@ -54,7 +49,7 @@ class PlannedRunbook(PlannedProcedure):
     model = Runbook()
 
     def find_flag(self, manifest: Manifest, copy: str) -> Judged[FlagPlace]:
-        return objects.check_flag(manifest, self.joining, copy)
+        return check_flag(manifest, self.joining, copy)
 
     def original_flag(
         self, manifest: Manifest, unfinished: Unfinished, answering: Collection[str]
@@ -115,18 +110,13 @@ class PlannedRunbook(PlannedProcedure):
         return is_vendors if mode is DrainMode.AUTO else mode is DrainMode.NODE
 
     def check_pod_volume(
-        self,
-        manifest: Manifest,
-        volume: PodVolume,
-        node: ReplicaNode,
-        original: FlagPlace,
-        missing: list[str],
+        self, etcd: IdentifiedEtcd, volume: PodVolume, node: ReplicaNode, missing: list[str]
     ) -> list[Check]:
         checks = [pod_volume.refuse_undone_pin(volume, node.name)]
         if self.edit_policy.allows_edits:  # only an edit of the template keeps the new pod on the data's node
-            checks = [pod_volume.check_same_node(manifest, volume, node, missing)]
+            checks = [pod_volume.check_same_node(etcd.manifest, volume, node, missing)]
         if self.joining.edits_flag:
-            checks += pod_volume.warn_of_later_start(volume, original)
+            checks += pod_volume.warn_of_later_start(volume, self.original_flag_of(etcd))
         return checks
 
     def check_template_without_claim(self, volume: PodVolume) -> list[Check]:
@@ -137,40 +127,31 @@ class PlannedRunbook(PlannedProcedure):
         )
 
     def check_pod_adds_itself(
-        self,
-        manifest: Manifest,
-        members: Members,
-        replaced: ReplacedMember,
-        resumption: Resumption,
-        *,
-        volume: PodVolume,
-        is_refused: bool,
+        self, etcd: IdentifiedEtcd, volume: PodVolume, *, is_refused: bool
     ) -> list[Check]:
-        if self.joining.workflow_adds_member or resumption.joins_only:
+        if self.joining.workflow_adds_member or etcd.resumption.joins_only:
             return []
-        original = self.original_flag(manifest, resumption.unfinished, members.statuses)
-        in_failed_pod = flag_text_in(manifest.pods[replaced.replica], manifest.container)
+        original = self.original_flag_of(etcd)
+        in_failed_pod = flag_text_in(etcd.manifest.pods[etcd.replica], etcd.manifest.container)
         # If the flag has to be edited, the image adds a member only in a pod that has `existing`.
         if self.joining.edits_flag and in_failed_pod != original.existing:
             return []
-        return [
-            pod_volume.check_pod_adds_itself(volume, members, replaced, resumption, is_refused=is_refused)
-        ]
+        return [pod_volume.check_pod_adds_itself(etcd, volume, is_refused=is_refused)]
 
     def needs_service(self, resumption: Resumption) -> bool:
         return not resumption.has_new_voter
 
     def choose_who_adds(
-        self, manifest: Manifest, members: Members, resumption: Resumption, entrypoint: Entrypoint, copy: str
+        self, etcd: IdentifiedEtcd, entrypoint: Entrypoint, copy: str
     ) -> Judged[NewMemberStart | None]:
         start = NewMemberStart(self)
         # The template suggests who adds the member. The image's scripts may correct that, in either direction.
         if not self.joining.workflow_adds_member:
-            switched, checks = image_scripts.check_image_adds(start, manifest, resumption, entrypoint, copy)
+            switched, checks = image_scripts.check_image_adds(start, etcd, entrypoint, copy)
             if switched is None or not switched.procedure.joining.workflow_adds_member:
                 return Judged(switched, checks)
             start = switched
-        return image_scripts.check_who_adds_after_the_edit(start, manifest, members, resumption, entrypoint)
+        return image_scripts.check_who_adds_after_the_edit(start, etcd, entrypoint)
 
     def new_pod(self, manifest: Manifest, replica: str) -> Pod:
         return with_existing(new_pod(manifest.stateful_set, replica), self.flag)
@@ -186,11 +167,8 @@ class PlannedRunbook(PlannedProcedure):
             return []
         return ["you first remove the failed member, with the command that `plan` prints"]
 
-    def target_fields(
-        self, manifest: Manifest, replaced: ReplacedMember, node: ReplicaNode
-    ) -> dict[str, Any]:
-        survivors = manifest.pods_of(replaced.survivors).values()
-        return {"shares_node": any(pod.node_name == node.name for pod in survivors)}
+    def target_fields(self, survivors: dict[str, Pod], node: ReplicaNode) -> dict[str, Any]:
+        return {"shares_node": any(pod.node_name == node.name for pod in survivors.values())}
 
     def actions(
         self, request: ReplacementRequest, target: ReplacementTarget, *, has_backup: bool

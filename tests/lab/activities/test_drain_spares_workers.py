@@ -11,7 +11,7 @@ from replace_etcd.models.plan import Verdict
 from replace_etcd.models.request import DrainMode, ReplacementRequest
 from replace_etcd.models.steps import DrainInput
 from replace_etcd.preflight.attempt import PreflightAttempt
-from replace_etcd.preflight.stages.old_pod import examine_drain
+from replace_etcd.preflight.old_pod import examine_drain
 from replace_etcd.settings import Settings
 from tests.support.activity_harness import ActivityHarness
 from tests.support.lab.kubelet import Kubelet

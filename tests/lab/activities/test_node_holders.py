@@ -21,10 +21,9 @@ from replace_etcd.models.janitor import Search
 from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.models.result import Outcome
 from replace_etcd.models.steps import LONG_AGO, StepInput
-from replace_etcd.preflight.credentials.rights import lock_rights
 from replace_etcd.preflight.facts import Resumption
-from replace_etcd.preflight.node_holders import NAME, check_node_holders
-from replace_etcd.preflight.stages.site import observe_holders
+from replace_etcd.preflight.node import NODE_LOCK, check_node_holders, observe_holders
+from replace_etcd.preflight.rights import lock_rights
 from replace_etcd.record.node_holders import (
     HolderState,
     examine_holder,
@@ -184,7 +183,9 @@ async def test_doctor_names_the_holder_and_the_janitor_releases_the_node(
     async def diagnosed() -> list[Verdict]:
         result = await ActivityEnvironment().run(DoctorActivities(harness.tools).diagnose, DoctorRequest())
         words = f"{other.target.user_cluster} has locked and cordoned {harness.target.node}"
-        return [check.verdict for check in result.checks if check.name == NAME and words in check.evidence]
+        return [
+            check.verdict for check in result.checks if check.name == NODE_LOCK and words in check.evidence
+        ]
 
     await cordons(other)
     assert await diagnosed() == [Verdict.OK]
@@ -238,7 +239,7 @@ async def test_deleted_namespace_is_seen_without_any_right_in_it(
 
 
 @pytest.mark.needs("kubectl")
-@carries_out("preflight.node_holders.remedy_to_release")
+@carries_out("preflight.node.remedy_to_release")
 async def test_person_releases_a_holder_whose_state_is_unknown(
     harness: ActivityHarness, other: ActivityHarness, control_plane: ControlPlane, tmp_path: Path
 ) -> None:

@@ -23,8 +23,8 @@ from replace_etcd.observation.permissions import Right
 from replace_etcd.observation.value import MemberEvidence, Observation
 from replace_etcd.preflight.attempt import PreflightAttempt
 from replace_etcd.preflight.facts import Manifest, Unfinished
+from replace_etcd.preflight.members import judge_members
 from replace_etcd.preflight.procedures.runbook import PlannedRunbook
-from replace_etcd.preflight.stages.members import judge_members
 from replace_etcd.steps.toolbox import Toolbox
 from tests.support.activity_harness import IDENTITY, SETTINGS, ScriptedRuns
 from tests.support.kubernetes.exec_node import node

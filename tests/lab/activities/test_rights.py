@@ -16,9 +16,12 @@ from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.steps import StepResult
 from replace_etcd.preflight.attempt import PreflightAttempt
-from replace_etcd.preflight.credentials.rights import (
+from replace_etcd.preflight.facts import Manifest
+from replace_etcd.preflight.procedures.runbook import PlannedRunbook
+from replace_etcd.preflight.rights import (
     copy_rights,
     event_rights,
+    examine_rights,
     lock_rights,
     log_rights,
     name_rights,
@@ -26,9 +29,7 @@ from replace_etcd.preflight.credentials.rights import (
     rights,
     template_rights,
 )
-from replace_etcd.preflight.facts import Manifest
-from replace_etcd.preflight.procedures.runbook import PlannedRunbook
-from replace_etcd.preflight.stages.objects import ExaminedObjects, examine_rights
+from replace_etcd.preflight.stateful_set import ExaminedObjects
 from replace_etcd.steps.step import step
 from replace_etcd.steps.toolbox import Toolbox
 from tests.support.activity_harness import IDENTITY, SETTINGS, ActivityHarness
@@ -53,7 +54,11 @@ async def checked(
 
     @step(start_to_close_timeout=timedelta(minutes=1))
     async def activity() -> StepResult:
-        checks.extend(await examine_rights(PreflightAttempt(tools, request), objects))
+        checks.extend(
+            await examine_rights(
+                PreflightAttempt(tools, request), objects.manifest, objects.procedure, objects.budget.name
+            )
+        )
         return StepResult()
 
     await ActivityEnvironment().run(activity)

@@ -18,7 +18,7 @@ from replace_etcd.kubernetes.shapes.flag_in_config_map import COPY_OF, copy_name
 from replace_etcd.models.plan import Check, Plan, Verdict
 from replace_etcd.models.result import Outcome
 from replace_etcd.observation.permissions import Right
-from replace_etcd.preflight.credentials.rights import (
+from replace_etcd.preflight.rights import (
     copy_rights,
     event_rights,
     lock_rights,

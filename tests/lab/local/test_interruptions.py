@@ -166,7 +166,7 @@ async def test_ctrl_c_offers_no_rollback_after_the_removal(ann, etcd):
 
 
 @pytest.mark.tier("all")
-@carries_out("preflight.members.resume.check_record")
+@carries_out("preflight.resume.check_record")
 async def test_a_second_person_is_told_who_holds_the_record(ann, etcd, backend, tmp_path):
     await killed(ann, etcd, AFTER)
     async with person(tmp_path, backend.worker_kubeconfig, "bob") as bob:

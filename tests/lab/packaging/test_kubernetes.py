@@ -17,7 +17,7 @@ from lab.pki import AdminPki
 from replace_etcd import __version__
 from replace_etcd.api.settings import ApiSettings
 from replace_etcd.observation.permissions import Right
-from replace_etcd.preflight.credentials.rights import (
+from replace_etcd.preflight.rights import (
     copy_rights,
     drill_rights,
     event_rights,

@@ -16,6 +16,7 @@ from replace_etcd.models.target import Survivor
 from replace_etcd.observation.surroundings import Surroundings
 from replace_etcd.observation.value import MajorityView
 from replace_etcd.preflight.attempt import PreflightAttempt
+from replace_etcd.preflight.cause import Silence
 from replace_etcd.preflight.facts import (
     CertificateMounts,
     Manifest,
@@ -24,13 +25,13 @@ from replace_etcd.preflight.facts import (
     ReplicaNode,
     ReplicaVolume,
     Resumption,
+    Site,
     Unfinished,
 )
-from replace_etcd.preflight.members.resume import resume_with_silent_member
 from replace_etcd.preflight.procedure import PlannedProcedure
 from replace_etcd.preflight.procedures.runbook import PlannedRunbook
-from replace_etcd.preflight.stages.site import Site
-from replace_etcd.preflight.stages.survivors import ConfirmedEtcd, Silence
+from replace_etcd.preflight.resume import resume_with_silent_member
+from replace_etcd.preflight.survivors import ConfirmedEtcd
 from replace_etcd.settings import Settings
 from tests.support.doubles import stateful_sets
 from tests.support.etcd.scripted_etcd import NAMES, ScriptedEtcd, status_of

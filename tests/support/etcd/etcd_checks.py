@@ -13,11 +13,12 @@ from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.steps import StepResult
 from replace_etcd.observation.observe import WaitLimits
 from replace_etcd.preflight.attempt import PreflightAttempt
-from replace_etcd.preflight.facts import Manifest, Unfinished
+from replace_etcd.preflight.cause import Silence, confirm_silence
+from replace_etcd.preflight.facts import IdentifiedEtcd, Manifest, Unfinished, Unidentified
+from replace_etcd.preflight.members import examine_members
 from replace_etcd.preflight.procedures.runbook import PlannedRunbook
-from replace_etcd.preflight.stages.members import IdentifiedEtcd, Unidentified, examine_members
-from replace_etcd.preflight.stages.objects import ExaminedObjects
-from replace_etcd.preflight.stages.survivors import AskedSurvivors, Silence, ask_survivors, confirm_silence
+from replace_etcd.preflight.stateful_set import ExaminedObjects
+from replace_etcd.preflight.survivors import AskedSurvivors, ask_survivors
 from replace_etcd.runtime.gather import gather
 from replace_etcd.steps.step import step
 from tests.support.etcd.scripted_etcd import NAMES, ScriptedEtcd

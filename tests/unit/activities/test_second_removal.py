@@ -12,10 +12,10 @@ from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Member
 from replace_etcd.models.target import Survivor
 from replace_etcd.preflight.facts import Placement, ReplacedMember
-from replace_etcd.preflight.members.resume import resume_with_all_answering
 from replace_etcd.preflight.procedure import NewMemberStart
-from replace_etcd.preflight.stages.objects import ExaminedObjects
-from replace_etcd.preflight.stages.target import target_of
+from replace_etcd.preflight.resume import resume_with_all_answering
+from replace_etcd.preflight.stateful_set import ExaminedObjects
+from replace_etcd.preflight.target import target_of
 from tests.support.doubles.planning import attempt_on, members_of, planning, resumed, resumed_with_silent
 from tests.support.doubles.records import record
 from tests.support.etcd.scripted_etcd import ScriptedEtcd

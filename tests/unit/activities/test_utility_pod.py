@@ -25,8 +25,9 @@ from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Verdict
 from replace_etcd.models.steps import Fence, StepInput
 from replace_etcd.observation.files import FURTHER_TOOLS
-from replace_etcd.preflight.facts import Manifest, PodNeeds, ReplicaNode
-from replace_etcd.preflight.pods.utility_image import check_image_on_node
+from replace_etcd.preflight.facts import Manifest, ReplicaNode
+from replace_etcd.preflight.own_pods import check_image_on_node
+from replace_etcd.preflight.stateful_set import PodNeeds
 from replace_etcd.settings import PUBLIC_UTILITY_IMAGE, Settings
 from tests.support.doubles.ready_pods import Cluster
 from tests.support.doubles.stateful_sets import stateful_set

@@ -5,8 +5,7 @@ import pytest
 from replace_etcd.observation.observe import WaitLimits, observe, read_objects
 from replace_etcd.observation.opening import is_opening_its_data
 from replace_etcd.observation.value import MemberEvidence
-from replace_etcd.preflight.etcd import what_to_await
-from replace_etcd.preflight.stages.members import LIMITS
+from replace_etcd.preflight.members import LIMITS, what_to_await
 from tests.support.etcd.etcd_checks import deploy
 from tests.support.etcd.scripted_etcd import NAMES, ScriptedEtcd
 from tests.unit.diagnosis.examples import DAMAGED, OPENING, SERVED, line

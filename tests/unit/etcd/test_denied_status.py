@@ -17,9 +17,9 @@ from replace_etcd.models.errors import NotStarted, Recovered
 from replace_etcd.models.etcd_diagnosis import Cause, Cure
 from replace_etcd.models.request import JoinAs
 from replace_etcd.models.survey import Replacement
-from replace_etcd.preflight.members.joining import joins_as_learner
+from replace_etcd.preflight import members as members_stage
+from replace_etcd.preflight.new_member import joins_as_learner
 from replace_etcd.preflight.procedures.runbook import PlannedRunbook
-from replace_etcd.preflight.stages import members as members_stage
 from replace_etcd.survey.many_etcds import EtcdSurvey
 from tests.support.doubles.ready_pods import OF_ROOT
 from tests.support.doubles.starting_pods import StartingPods

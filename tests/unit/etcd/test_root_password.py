@@ -15,7 +15,7 @@ from replace_etcd.kubernetes.objects import Container
 from replace_etcd.kubernetes.shapes.etcdctl_access import accesses
 from replace_etcd.models.request import JoinAs
 from replace_etcd.preflight.facts import Manifest, RootClient
-from replace_etcd.preflight.members.joining import joins_as_learner
+from replace_etcd.preflight.new_member import joins_as_learner
 from replace_etcd.preflight.procedures.runbook import PlannedRunbook
 from replace_etcd.settings import Settings
 from tests.support.doubles.stateful_sets import stateful_set

@@ -16,8 +16,8 @@ from replace_etcd.kubernetes.shapes.flag_in_config_map import (
 from replace_etcd.kubernetes.shapes.pod_template import FlagNotSet, NotFound, expand
 from replace_etcd.models.flag import FlagPlace
 from replace_etcd.preflight.facts import Manifest, Unfinished
-from replace_etcd.preflight.members.resume import is_half_done
 from replace_etcd.preflight.procedures.runbook import PlannedRunbook
+from replace_etcd.preflight.resume import is_half_done
 
 STATE, COPY = "ETCD_INITIAL_CLUSTER_STATE", "the-copy"
 FILE = """

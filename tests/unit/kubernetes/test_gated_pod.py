@@ -13,7 +13,7 @@ from replace_etcd.kubernetes.pods import gate
 from replace_etcd.kubernetes.pods.gated_pod import GatedPod
 from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.kubernetes.pods.utility_pod import CONTAINER
-from replace_etcd.preflight.pods import likeness
+from replace_etcd.preflight import learner_pod
 from replace_etcd.settings import Settings
 from tests.support.doubles.stateful_sets import stateful_set
 from tests.support.scripted.script import TARGET, VOTERS
@@ -121,10 +121,10 @@ def test_the_pod_gets_the_user_that_admission_gave_to_the_stopped_pod():
     pod = manifests(own, held, security_contexts={"container": {"runAsUser": 0}})[0]
     assert pod["metadata"]["annotations"]["openshift.io/required-scc"] == "restricted-v2"
     assert [each["securityContext"]["runAsUser"] for each in pod["spec"]["containers"]] == [1000660000] * 2
-    assert likeness.differences_of_user(pod, held, "etcd") == []
+    assert learner_pod.differences_of_user(pod, held, "etcd") == []
 
     pod["spec"]["containers"][0]["securityContext"] = {"runAsUser": 0}
-    assert likeness.differences_of_user(pod, held, "etcd") == ["its runAsUser is 0 instead of 1000660000"]
+    assert learner_pod.differences_of_user(pod, held, "etcd") == ["its runAsUser is 0 instead of 1000660000"]
 
 
 def test_a_csi_driver_issues_the_members_certificate_and_the_utility_container_gets_it():
@@ -142,10 +142,10 @@ def test_a_csi_driver_issues_the_members_certificate_and_the_utility_container_g
 def test_what_only_the_members_own_pod_gets_is_named():
     own = own_pod()
     admitted = copy.deepcopy(own)
-    assert likeness.differences_of_setting(manifests(own)[0], admitted, "etcd") == []
+    assert learner_pod.differences_of_setting(manifests(own)[0], admitted, "etcd") == []
     admitted["spec"]["containers"][0]["volumeMounts"].append({"name": "vault", "mountPath": "/vault"})
     admitted["spec"]["containers"].append({"name": "proxy"})
-    assert likeness.differences_of_setting(manifests(own)[0], admitted, "etcd") == [
+    assert learner_pod.differences_of_setting(manifests(own)[0], admitted, "etcd") == [
         "it has no container proxy",
         "nothing is mounted at /vault",
     ]
@@ -171,7 +171,7 @@ def test_the_peer_certificate_has_to_name_the_member(name, is_accepted):
     )
     pem = signed.public_bytes(serialization.Encoding.PEM).decode()
     assert (
-        bool(likeness.differences_of_certificate(pem, "peer.crt", ["https://etcd-1.etcd:2380"]))
+        bool(learner_pod.differences_of_certificate(pem, "peer.crt", ["https://etcd-1.etcd:2380"]))
         != is_accepted
     )
 

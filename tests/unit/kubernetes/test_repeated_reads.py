@@ -17,7 +17,7 @@ from replace_etcd.kubernetes.client.admin_cluster import Configuration, Kubernet
 from replace_etcd.kubernetes.cluster import CONFIG_MAP, CUT_OFF, POD, ReadOnly
 from replace_etcd.kubernetes.shapes.etcdctl_access import documented_access
 from replace_etcd.models.errors import ClusterError, ConnectionLost, NotStarted, ReplacementError, Unreachable
-from replace_etcd.preflight.failed_check import remedy_for_failed_check
+from replace_etcd.preflight.attempt import remedy_for_failed_check
 from replace_etcd.settings import Settings
 
 OBJECT = {"metadata": {"name": "a", "resourceVersion": "1"}, "status": {"allowed": True}}

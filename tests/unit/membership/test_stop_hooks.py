@@ -18,7 +18,7 @@ from replace_etcd.observation.files import with_hooks
 from replace_etcd.observation.observe import read_objects
 from replace_etcd.observation.whole_etcd import read_revisions
 from replace_etcd.preflight.facts import Resumption
-from replace_etcd.preflight.trials.hooks import try_admitted_hook
+from replace_etcd.preflight.image_scripts import try_admitted_hook
 from replace_etcd.recovery.repair.state import read_state
 from tests.support.kubernetes.webhooks import WEBHOOKS, hook, istio, kyverno
 from tests.unit.diagnosis.installed import HOOK_POINTER

@@ -35,7 +35,7 @@ DECISIONS = {
         {"etcd.histories": "*", "etcd.raft_entries": "agrees_with"},
         ["etcd/test_histories.py", "etcd/test_history_rules.py"],
     ),
-    "wipe": Decision({"preflight.history": "*"}, ["preflight/test_old_data.py"]),
+    "wipe": Decision({"preflight.history": "*"}, ["preflight/test_history.py"]),
     "budget": Decision(
         {"kubernetes.edits.disruption_budget": "*"}, ["kubernetes/test_budget_edits.py"], has_requests=True
     ),

@@ -16,7 +16,7 @@ from replace_etcd.kubernetes.argo_cd import APPLICATION
 from replace_etcd.kubernetes.cluster import CRON_JOB, DAEMON_SET
 from replace_etcd.models.recovery import RECORD_SUFFIX
 from replace_etcd.observation.permissions import Right
-from replace_etcd.preflight.credentials import rights as needed
+from replace_etcd.preflight import rights as needed
 from replace_etcd.recovery import target as recovery
 from replace_etcd.recovery.clients import SCALABLE
 from replace_etcd.settings import Settings

@@ -8,11 +8,11 @@ import pytest
 from replace_etcd.kubernetes.cluster import PDB, Kind, Object
 from replace_etcd.kubernetes.objects import DisruptionBudget, Pod, StatefulSet
 from replace_etcd.models.errors import Forbidden, NotYet
-from replace_etcd.models.plan import Verdict
-from replace_etcd.preflight.facts import Budget, Judged, Manifest, Unfinished
+from replace_etcd.models.plan import Judged, Verdict
+from replace_etcd.preflight.budget import examine_budget
+from replace_etcd.preflight.facts import Budget, Manifest, Unfinished
 from replace_etcd.preflight.procedures.runbook import PlannedRunbook
 from replace_etcd.preflight.recheck import must_keep_quorum
-from replace_etcd.preflight.stages.objects import examine_budget
 from replace_etcd.settings import Settings
 from tests.support.doubles import stateful_sets
 from tests.support.doubles.recheck import TARGET, still

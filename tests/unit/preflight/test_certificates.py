@@ -11,7 +11,7 @@ from replace_etcd.kubernetes.objects import Container
 from replace_etcd.kubernetes.shapes.etcdctl_access import documented_access
 from replace_etcd.models.errors import PreconditionFailed
 from replace_etcd.observation.files import certificate_files
-from replace_etcd.preflight.trials.certificates import check_in_utility_pod
+from replace_etcd.preflight.certificates import check_in_utility_pod
 from replace_etcd.runtime.certificates import Certificate, parse_certificates, time_left
 from replace_etcd.settings import Settings
 from replace_etcd.steps.toolbox import Toolbox

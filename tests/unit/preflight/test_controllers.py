@@ -17,10 +17,11 @@ from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.steps import StepResult
 from replace_etcd.observation.lookup import find_stateful_set
 from replace_etcd.observation.value import Unread
+from replace_etcd.preflight.admin_cluster import examine_admin_cluster
 from replace_etcd.preflight.attempt import PreflightAttempt
+from replace_etcd.preflight.controllers import check_who_replaces
 from replace_etcd.preflight.facts import Unfinished
-from replace_etcd.preflight.stages.objects import ExaminedObjects, examine_objects
-from replace_etcd.preflight.stateful_set.controllers import check_who_replaces
+from replace_etcd.preflight.stateful_set import ExaminedObjects, examine_stateful_set
 from replace_etcd.settings import Settings
 from replace_etcd.steps.step import step
 from replace_etcd.temporal.runs import Chain
@@ -63,16 +64,13 @@ def created(made: StatefulSet) -> StatefulSet:
 async def examined(
     tools: Any, found: Record | None = None, owner: Unread | None = None, **request: Any
 ) -> ExaminedObjects:
-    """Run the first stage as an activity; `found` is the record of a run that has ended."""
+    """Examine the cluster and the StatefulSet in an activity; `found` is the record of a run that has ended."""
     results = []
 
     @step(start_to_close_timeout=timedelta(minutes=1))
     async def activity() -> StepResult:
-        results.append(
-            await examine_objects(
-                PreflightAttempt(tools, ReplacementRequest(user_cluster="tenant", **request))
-            )
-        )
+        attempt = PreflightAttempt(tools, ReplacementRequest(user_cluster="tenant", **request))
+        results.append(await examine_stateful_set(attempt, await examine_admin_cluster(attempt)))
         return StepResult()
 
     with patch.multiple(

@@ -14,13 +14,12 @@ from replace_etcd.kubernetes.shapes.known_shapes import ACCEPTS_LISTED_MEMBER, R
 from replace_etcd.kubernetes.shapes.pod_template import find_flag, template_digest
 from replace_etcd.models.errors import OutcomeUnknown
 from replace_etcd.models.phase import Phase
-from replace_etcd.models.plan import Member, Verdict, any_refusal
+from replace_etcd.models.plan import Judged, Member, Verdict, any_refusal
 from replace_etcd.models.variants import AddedByImage, AddedByImageAfterEdit, AddedByWorkflow
 from replace_etcd.observation.files import NO_PROGRAM
-from replace_etcd.preflight.facts import Judged
+from replace_etcd.preflight.controllers import check_who_replaces
+from replace_etcd.preflight.image_scripts import examine_scripts
 from replace_etcd.preflight.procedures.in_place import PlannedInPlace
-from replace_etcd.preflight.stages.new_pod import examine_scripts
-from replace_etcd.preflight.stateful_set.controllers import check_who_replaces
 from replace_etcd.record.by_hand import instructions
 from replace_etcd.record.watchdog import _restoring_patch
 from replace_etcd.settings import Settings
@@ -152,7 +151,7 @@ async def test_disaster_recovery_is_refused(in_place):
 async def test_a_hook_stays_in_the_template_only_if_it_is_known_to_be_harmless(lifecycle, script, words):
     situation = bitnami("new", lifecycle=lifecycle, command=["etcd"])
     start, checks = await checked(situation, script)
-    assert situation.etcd.original_flag(start.procedure).lifecycles == (
+    assert start.procedure.original_flag_of(situation.etcd).lifecycles == (
         {LIFECYCLE: lifecycle} if words else {}
     )
     assert [words in check.evidence for check in not_ok(checks)] == ([True] if words else [])
@@ -210,7 +209,7 @@ async def test_a_resumed_run_knows_the_hook_and_who_adds_from_the_record():
     manifest = replace(situation.manifest, stateful_set=edited)
     situation = replace(situation, manifest=manifest, resumption=resumed(record=record(target=target)))
     start, _ = await checked(situation, ADDS)
-    assert (type(start.procedure.joining), situation.etcd.original_flag(start.procedure)) == (
+    assert (type(start.procedure.joining), start.procedure.original_flag_of(situation.etcd)) == (
         AddedByImageAfterEdit,
         target.flag,
     )

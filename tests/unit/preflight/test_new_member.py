@@ -7,20 +7,19 @@ import pytest
 
 from replace_etcd.kubernetes.cluster import AdminCluster, CommandResult, Kind, Object
 from replace_etcd.kubernetes.objects import Container, Pod, Probe, Service, StatefulSet
-from replace_etcd.models.plan import Check, Member, Verdict
+from replace_etcd.models.plan import Check, Judged, Member, Verdict
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.target import Survivor
 from replace_etcd.preflight.attempt import PreflightAttempt
-from replace_etcd.preflight.facts import Judged, Manifest, ReplacedMember, Resumption
-from replace_etcd.preflight.procedures.runbook import PlannedRunbook
-from replace_etcd.preflight.stages.members import IdentifiedEtcd
-from replace_etcd.preflight.stages.template import examine_service
-from replace_etcd.preflight.stateful_set.new_member import (
+from replace_etcd.preflight.facts import IdentifiedEtcd, Manifest, ReplacedMember, Resumption
+from replace_etcd.preflight.new_member import (
     check_probes,
+    examine_service,
     fatal_probe,
     probe_deadline_seconds,
     service_of,
 )
+from replace_etcd.preflight.procedures.runbook import PlannedRunbook
 from tests.support.doubles.planning import members_of
 from tests.support.etcd.scripted_etcd import NAMES, ScriptedEtcd, status_of
 

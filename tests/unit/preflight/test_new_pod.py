@@ -2,8 +2,6 @@
 
 import copy
 from dataclasses import replace
-from datetime import UTC, datetime
-from unittest.mock import AsyncMock
 
 import pytest
 
@@ -18,17 +16,16 @@ from replace_etcd.kubernetes.shapes.pod_template import memory_limit
 from replace_etcd.models.discovery import JoinMethod
 from replace_etcd.models.errors import Forbidden
 from replace_etcd.models.phase import Phase
-from replace_etcd.models.plan import Check, Verdict
-from replace_etcd.preflight import plan
-from replace_etcd.preflight.facts import Judged, Placement, PodNeeds, Resumption, Unfinished
-from replace_etcd.preflight.members.joining import check_joining, check_member_names
-from replace_etcd.preflight.pods.new_pod import check_old_pod, check_scheduler
-from replace_etcd.preflight.pods.placement import check_readiness
+from replace_etcd.models.plan import Verdict
+from replace_etcd.preflight.controllers import check_who_replaces
+from replace_etcd.preflight.facts import Placement, Resumption, Unfinished
+from replace_etcd.preflight.image_scripts import examine_scripts
+from replace_etcd.preflight.new_member import check_joining, check_member_names, check_new_member
+from replace_etcd.preflight.new_pod import check_scheduler, examine_new_pod
+from replace_etcd.preflight.old_pod import check_old_pod
 from replace_etcd.preflight.procedures.in_place import PlannedInPlace
-from replace_etcd.preflight.stages.new_pod import examine_new_pod, examine_successor
-from replace_etcd.preflight.stages.objects import ExaminedObjects
-from replace_etcd.preflight.stateful_set.controllers import check_who_replaces
-from replace_etcd.preflight.storage.claims import check_data_claim
+from replace_etcd.preflight.stateful_set import PodNeeds
+from replace_etcd.preflight.volume import check_claims, check_data_claim
 from replace_etcd.settings import Settings
 from tests.support.doubles import stateful_sets
 from tests.support.doubles.planning import (
@@ -48,7 +45,7 @@ from tests.support.scripted.script import TARGET
 
 
 async def of_new_pod(situation, cluster=None, *, has_own_alarm=False):
-    """Run the stage of the new pod, as for a plan."""
+    """Examine the new pod, as for a plan."""
     etcd = replace(situation.etcd, has_own_alarm=has_own_alarm)
     attempt = attempt_on(cluster or Cluster())
     return await examine_new_pod(
@@ -69,25 +66,23 @@ def of_old_pod(situation):
 
 
 def of_claim(situation, *, is_refused):
-    site = situation.site
-    return check_data_claim(
-        situation.members,
-        situation.replaced,
-        Resumption(),
-        site.volume.claim,
-        node=site.node,
-        around=site.around,
-        is_left=False,
-        is_refused=is_refused,
-    )
+    return check_data_claim(situation.etcd, situation.site, is_left=False, is_refused=is_refused)
 
 
 async def test_an_ordinary_replacement_creates_no_pod_and_has_no_warning():
     situation = planning()
-    objects = ExaminedObjects(situation.manifest, situation.procedure)
-    _, checks = await examine_successor(
-        attempt_on(Cluster()), objects, situation.etcd, situation.site, Placement(), is_refused=False
+    attempt, procedure, etcd, site = (
+        attempt_on(Cluster()),
+        situation.procedure,
+        situation.etcd,
+        situation.site,
     )
+    checks = [
+        *check_new_member(procedure, etcd),
+        *(await examine_scripts(attempt, procedure, etcd, site.volume)).checks,
+        *await examine_new_pod(attempt, procedure, etcd, site, Placement(), needs=PodNeeds(), may_try=True),
+        *check_claims(etcd, site, Placement(), is_refused=False),
+    ]
     assert not_ok(checks) == []
     assert len(checks) == 7
 
@@ -285,25 +280,6 @@ def test_state_existing_from_an_unfinished_run_does_not_mean_that_the_image_adds
     assert not product.joins_by_itself
 
 
-async def test_no_remedy_removes_a_member_whose_probe_has_refused(monkeypatch):
-    """The probe runs beside the checks of the survivors, and the later stages wait for its verdict."""
-    situation = planning()
-    situation.site.volume.claim["status"] = {"phase": "Lost"}
-    recovered = Check.refuse("the failed member is silent", "it answers", "nothing to replace")
-    stages = {
-        "examine_objects": ExaminedObjects(situation.manifest, situation.procedure),
-        "examine_members": situation.etcd,
-        "examine_survivors": replace(situation.etcd, checks=[recovered]),
-        "examine_site": Judged(situation.site, []),
-        "examine_old_pod": Judged(Placement(), []),
-        "examine_template": Judged("", []),
-    }
-    for name, result in stages.items():
-        monkeypatch.setattr(plan, name, AsyncMock(return_value=result))
-    first, second = (await plan.plan_replacement(attempt_on(Cluster()))).refusals
-    assert (first, second.name, second.commands) == (recovered, "volume of the new pod", [])
-
-
 def test_a_label_or_a_name_does_not_show_that_a_product_adds_the_member():
     k0smotron = copy.deepcopy(stateful_sets.K0SMOTRON)
     del k0smotron["spec"]["template"]["spec"]["initContainers"]
@@ -380,26 +356,3 @@ async def of_memory(stated, running, admission, in_place=False, step=None):
     cluster = ClusterWithLimits()
     vars(cluster).update(admission)
     return [check for check in await of_new_pod(situation, cluster) if check.name == "memory of the new pod"]
-
-
-@pytest.mark.parametrize(
-    "placement", [Placement(), Placement(volume_can_move=True), Placement(volume_to_leave="pv")]
-)
-async def test_plan_advises_a_confirmation_only_if_the_member_can_leave_its_dead_node(monkeypatch, placement):
-    situation = planning()
-    situation.site.node.found["status"] = {"conditions": [{"type": "Ready", "status": "Unknown"}]}
-    node, of_node = check_readiness(situation.site.node, None, datetime.now(UTC))
-    stages = {
-        "examine_objects": ExaminedObjects(situation.manifest, situation.procedure),
-        "examine_members": situation.etcd,
-        "examine_survivors": replace(situation.etcd, checks=[Check.refuse("any", "ends the plan", "early")]),
-        "examine_site": Judged(replace(situation.site, node=node), of_node),
-        "examine_old_pod": Judged(placement, []),
-        "examine_template": Judged("", []),
-    }
-    for name, result in stages.items():
-        monkeypatch.setattr(plan, name, AsyncMock(return_value=result))
-    checks = (await plan.plan_replacement(attempt_on(Cluster()))).checks
-    (warning,) = [check for check in checks if check.name == "node"]
-    assert "Bring the node back" in warning.remedy
-    assert ("confirm" in warning.remedy) == (placement != Placement())

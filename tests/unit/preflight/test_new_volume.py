@@ -1,37 +1,54 @@
-"""The check, before the member is removed, that a replica on a dead node can start elsewhere with a new volume."""
+"""Which member moves to a new volume, and the check before the removal that its replica can start there."""
 
-from dataclasses import dataclass
+import asyncio
+from dataclasses import dataclass, replace
 from datetime import timedelta
 from typing import Any
 
 import pytest
 
+from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.kubernetes.cluster import CLAIM as CLAIMS
 from replace_etcd.kubernetes.cluster import CONFIG_MAP, STORAGE_CLASS, VOLUME, Object
-from replace_etcd.kubernetes.objects import Claim, ConfigMap, Node, Pod, StatefulSet
+from replace_etcd.kubernetes.objects import AffinityTerm, Claim, ConfigMap, Node, Pod, StatefulSet
 from replace_etcd.kubernetes.placement.binding import NO_PROVISIONER
+from replace_etcd.kubernetes.placement.scheduling import HOSTNAME, obstacles, selects
+from replace_etcd.kubernetes.pods.volume_trial import POD_NAME, volume_trial_pod
+from replace_etcd.models.errors import NotYet
+from replace_etcd.models.failed_replicas import FailedReplica, FailedReplicasRequest
 from replace_etcd.models.free_volumes import VolumeDemand, has_room
 from replace_etcd.models.phase import Phase
-from replace_etcd.models.plan import Verdict, any_refusal
+from replace_etcd.models.plan import Judged, Verdict, any_refusal
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.observation.surroundings import Surroundings
+from replace_etcd.observation.value import Logs, MajorityView
 from replace_etcd.preflight.attempt import PreflightAttempt
 from replace_etcd.preflight.facts import (
     CertificateMounts,
-    Judged,
     Manifest,
+    Members,
     Placement,
     ReplicaNode,
     ReplicaVolume,
     Resumption,
+    Site,
+    Unfinished,
 )
-from replace_etcd.preflight.stages.new_volume import examine_new_volume
-from replace_etcd.preflight.stages.site import Site
-from replace_etcd.preflight.storage.new_volume import claim_being_left
-from tests.support.doubles.planning import resumed
+from replace_etcd.preflight.members import judge_members
+from replace_etcd.preflight.new_volume import (
+    check_serving_member,
+    claim_being_left,
+    examine_new_volume,
+    serving_member_to_move,
+    too_slow_to_ask,
+)
+from replace_etcd.preflight.procedures.in_place import PlannedInPlace
+from replace_etcd.settings import Settings
+from tests.support.doubles.planning import planning, resumed
 from tests.support.doubles.records import NOW, record
 from tests.support.etcd.scripted_etcd import ScriptedEtcd
 from tests.support.scripted.script import TARGET
+from tests.unit.diagnosis.observations import SLOW, observation, with_member
 
 CLAIM = "data-kube-etcd-1"
 PLACE = Node(
@@ -244,3 +261,145 @@ async def test_free_volume_is_not_counted_for_two_running_replacements(
 )
 def test_no_replica_may_take_the_last_volume_of_another(new: str, earlier: list[str], fits: bool) -> None:
     assert has_room(VolumeDemand(volumes=[*new]), [VolumeDemand(volumes=[*each]) for each in earlier]) is fits
+
+
+HEALTHY = ["healthy"] * 3
+MOVE = ReplacementRequest(user_cluster="a", failed_replica="etcd-1", new_volume=True)
+
+
+def members(observed):
+    return Members(observed, assess(observed), observed.following)
+
+
+def verdict(fates, pod="etcd-1"):
+    manifest = planning().manifest
+    manifest = manifest.with_pods({pod: manifest.pods["kube-etcd-1"]})
+    return check_serving_member(manifest, members(observation(fates)), pod)
+
+
+@pytest.mark.parametrize(
+    ("change", "mover"),
+    [
+        ({}, "etcd-1"),
+        ({"new_volume": False}, ""),
+        ({"failed_replica": None}, ""),
+        ({"only_if_failed": True}, ""),
+    ],
+)
+def test_a_healthy_member_moves_only_with_both_options(change, mover):
+    assert (
+        serving_member_to_move(members(observation(HEALTHY)), Unfinished(), MOVE.model_copy(update=change))
+        == mover
+    )
+
+
+def test_the_only_member_with_a_slow_disk_need_not_be_named():
+    slow = members(with_member(HEALTHY, logs=Logs(SLOW)))
+    assert (
+        serving_member_to_move(slow, Unfinished(), MOVE.model_copy(update={"failed_replica": None}))
+        == "etcd-1"
+    )
+
+
+def test_the_others_are_asked_again_if_the_member_that_moves_is_too_slow_to_list_the_members():
+    observed = observation(HEALTHY)
+    timed_out = replace(observed, majority=MajorityView(why_no_members=NotYet("context deadline exceeded")))
+    assert too_slow_to_ask(members(timed_out), Unfinished(), MOVE) == "etcd-1"
+    assert too_slow_to_ask(members(observed), Unfinished(), MOVE) == ""
+    assert (
+        too_slow_to_ask(members(timed_out), Unfinished(), MOVE.model_copy(update={"new_volume": False})) == ""
+    )
+
+
+def test_the_replacement_of_many_members_moves_no_member_that_has_recovered():
+    request = FailedReplicasRequest(new_volume=True).replacement_of(
+        FailedReplica(user_cluster="a", stateful_set="etcd", replica="etcd-1")
+    )
+    assert serving_member_to_move(members(observation(HEALTHY)), Unfinished(), request) == ""
+
+
+@pytest.mark.parametrize(("removed", "mover"), [("a1", "etcd-1"), ("ff", "")])
+def test_a_resumed_move_does_not_move_the_new_member(removed, mover):
+    begun = record().model_copy(update={"furthest": Phase.REMOVING, "member_id": removed})
+    assert serving_member_to_move(members(observation(HEALTHY)), Unfinished(begun), MOVE) == mover
+
+
+def test_a_move_resumes_if_the_member_is_removed_between_its_status_and_the_member_list():
+    observed = observation(HEALTHY)
+    others = [each for each in observed.majority.members if each.id != "a1"]
+    observed = replace(observed, majority=replace(observed.majority, members=others))
+    begun = record(Phase.REMOVING, replica="etcd-1", member_id="a1", target=None)
+    attempt = PreflightAttempt(ScriptedEtcd().tools(), MOVE)
+    manifest = Manifest(observed.stateful_set, "etcd")
+
+    found = asyncio.run(judge_members(attempt, manifest, PlannedInPlace(), Unfinished(begun), observed))
+
+    assert [each for each in found.checks if each.verdict is Verdict.REFUSE] == []
+    assert (found.replica, found.resume.step) == ("etcd-1", Phase.CLEANING)
+
+
+@pytest.mark.parametrize(("claim", "mover"), [(TARGET.claim_uid, "etcd-1"), ("new", "")])
+def test_a_member_that_has_added_itself_on_the_old_volume_moves_too(claim, mover):
+    target = TARGET.model_copy(update={"replica": "etcd-1", "volume_to_leave": "old"})
+    begun = record().model_copy(update={"furthest": Phase.CLEANING, "member_id": "ff", "target": target})
+    observed = with_member(HEALTHY, claims=[Claim({"metadata": {"uid": claim}})])
+    assert serving_member_to_move(members(observed), Unfinished(begun), MOVE) == mover
+
+
+@pytest.mark.parametrize(
+    ("size", "words"), [(3, "0 instead of 1"), (4, "one voter less"), (5, "1 instead of 2")]
+)
+def test_the_plan_says_what_etcd_tolerates_meanwhile(size, words):
+    check = verdict(["healthy"] * size)
+    assert (check.verdict, words in check.evidence) == (Verdict.WARN, True)
+
+
+@pytest.mark.parametrize(
+    "fates",
+    [
+        ["healthy"],
+        ["healthy"] * 2,
+        *([*HEALTHY, "healthy", fate] for fate in ("damaged", "lags", "learner", "differs")),
+    ],
+)
+def test_a_member_that_etcd_cannot_spare_is_refused(fates):
+    assert verdict(fates, "etcd-0").verdict is Verdict.REFUSE
+
+
+def node(name, **labels):
+    return Node({"metadata": {"name": name, "labels": {HOSTNAME: name, **labels}}, "spec": {}})
+
+
+def test_the_trial_is_scheduled_like_the_member_but_is_not_repelled_by_the_old_pod():
+    repel = {"labelSelector": {"matchLabels": {"app": "etcd"}}, "topologyKey": HOSTNAME}
+    own = Pod(
+        {
+            "metadata": {"name": TARGET.replica},
+            "spec": {
+                "nodeSelector": {"pool": "etcd"},
+                "affinity": {"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [repel]}},
+                "containers": [
+                    {"resources": {"requests": {"cpu": "500m"}}},
+                    {"resources": {"limits": {"cpu": "1"}}},
+                ],
+            },
+        }
+    )
+    place = node("a", pool="etcd")
+    target = TARGET.model_copy(update={"trial_claim": "next", "volume_to_leave": "old"})
+    trial = volume_trial_pod(own, target, Settings(), [place], takes_room=True)
+    spec = trial["spec"]
+
+    def is_repelled_by(name):
+        (term,) = spec["affinity"]["podAntiAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"]
+        labels = {"app": "etcd", POD_NAME: name}
+        return selects(
+            AffinityTerm(term), trial, Pod({"metadata": {"namespace": TARGET.user_cluster, "labels": labels}})
+        )
+
+    assert (is_repelled_by(TARGET.replica), is_repelled_by("kube-etcd-0")) == (False, True)
+    cordoned = place.with_fields({"spec": {"unschedulable": True}})
+    nodes = [place, node("a"), node("b", pool="etcd"), cordoned]
+    assert [not obstacles(trial, each, None, set()) for each in nodes] == [True, False, False, False]
+    assert spec["containers"][0]["resources"]["requests"] == {"cpu": "1.500"}
+    assert spec["volumes"][0]["persistentVolumeClaim"] == {"claimName": "next"}

@@ -11,7 +11,7 @@ from replace_etcd.models import changed
 from replace_etcd.models.data_volume import EmptyDir
 from replace_etcd.models.errors import NoProgress, PreconditionFailed, SnapshotRefused
 from replace_etcd.models.steps import DataCompared
-from replace_etcd.preflight.storage.volume import VolumeTrial
+from replace_etcd.preflight.wipe import VolumeTrial
 from replace_etcd.recovery.restore.only_copy import JudgedVolume
 from replace_etcd.utility import examination
 from tests.support.scripted.script import TARGET

@@ -22,12 +22,11 @@ from replace_etcd.preflight.facts import (
     ReplicaNode,
     ReplicaVolume,
     Resumption,
+    Site,
 )
+from replace_etcd.preflight.pod_volume import check_failed_node, examine_pod_volume
 from replace_etcd.preflight.procedures.runbook import PlannedRunbook
-from replace_etcd.preflight.stages.old_pod import examine_pod_volume
-from replace_etcd.preflight.stages.site import Site
-from replace_etcd.preflight.storage.pod_volume import check_failed_node
-from replace_etcd.preflight.storage.volume import check_files
+from replace_etcd.preflight.wipe import check_files
 from tests.support.doubles.planning import Situation, attempt_on, members_of, only, pod_spec_of, resumed
 from tests.support.doubles.without_claim import HOST_PATH, pod_on, stateful_set_on
 from tests.support.etcd.scripted_etcd import ScriptedEtcd, status_of
@@ -136,9 +135,7 @@ async def test_pod_leaves_a_failed_node_only_while_it_has_no_member(step, may_mo
     situation = replace(situation, site=replace(situation.site, node=node), resumption=resumed(step))
     placement, checks = await examined(situation)
     volume = situation.site.volume.pod_volume
-    checks += check_failed_node(
-        volume, situation.members, situation.replaced, node, placement, is_refused=False
-    )
+    checks += check_failed_node(situation.etcd, volume, node, placement, is_refused=False)
     assert (placement.volume_can_move, any_refusal(checks)) == (may_move, not may_move)
 
 
@@ -168,12 +165,7 @@ def test_failed_pod_that_may_add_itself_is_refused(joins_by_itself, in_template,
     )
     situation.failed_pod["spec"]["containers"][0]["command"][1] = flag + in_pod
     checks = procedure.check_pod_adds_itself(
-        situation.manifest,
-        situation.members,
-        situation.replaced,
-        Resumption(),
-        volume=situation.site.volume.pod_volume,
-        is_refused=True,
+        situation.etcd, situation.site.volume.pod_volume, is_refused=True
     )
     # The command that removes the member is printed only if no other check refuses.
     assert [(check.verdict, check.commands) for check in checks] == [(Verdict.REFUSE, [])] * is_refused

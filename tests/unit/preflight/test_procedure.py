@@ -9,12 +9,11 @@ import pytest
 from replace_etcd.models.plan import Verdict
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.observation.permissions import InPlaceLimits
-from replace_etcd.preflight.credentials.certificates import find_certificate_volumes
+from replace_etcd.preflight.certificates import find_certificate_volumes, find_certificates
 from replace_etcd.preflight.facts import Product, Unfinished
 from replace_etcd.preflight.procedures.choice import choose_by_limits, choose_by_manifest
 from replace_etcd.preflight.procedures.in_place import PlannedInPlace
 from replace_etcd.preflight.procedures.runbook import PlannedRunbook
-from replace_etcd.preflight.stages.certificates import find_certificates
 from replace_etcd.settings import Settings
 from tests.support.doubles.planning import not_ok, planning, pod_spec_of
 

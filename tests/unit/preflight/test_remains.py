@@ -10,7 +10,7 @@ from replace_etcd.models import changed
 from replace_etcd.models.errors import Forbidden, Unreachable
 from replace_etcd.models.plan import Check
 from replace_etcd.models.request import ReplacementRequest
-from replace_etcd.preflight.trials import held_back
+from replace_etcd.preflight import members
 from replace_etcd.settings import Settings
 from replace_etcd.steps.toolbox import TemporalIdentity, Toolbox
 from tests.support.activity_harness import ScriptedRuns
@@ -58,7 +58,7 @@ async def test_record_of_an_unfinished_run_is_left(cluster, left):
 
 
 async def test_pod_that_the_preflight_has_created_is_left(left):
-    created = Check.warn(held_back.NAME, "created etcd-2")
+    created = Check.warn(members.HELD_BACK, "created etcd-2")
     assert await left(changed(PLAN, checks=[created])) == ["created etcd-2"]
 
 

@@ -21,13 +21,11 @@ from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.target import Survivor
-from replace_etcd.preflight.facts import Manifest, Product, ReplacedMember, Resumption
+from replace_etcd.preflight.facts import IdentifiedEtcd, Manifest, Product, ReplacedMember, Resumption
 from replace_etcd.preflight.procedures.in_place import PlannedInPlace
 from replace_etcd.preflight.procedures.runbook import PlannedRunbook
-from replace_etcd.preflight.stages.members import IdentifiedEtcd
-from replace_etcd.preflight.stages.template import examine_template
-from replace_etcd.preflight.stateful_set.rollout import check_rollout
-from tests.support.doubles.planning import Cluster, attempt_on, resumed
+from replace_etcd.preflight.rollout import check_rollout, examine_rollout
+from tests.support.doubles.planning import resumed
 from tests.support.doubles.records import record
 from tests.support.scripted.script import TARGET
 from tests.unit.diagnosis.installed import crashes, serves, upgraded
@@ -306,8 +304,8 @@ def test_stopped_rollout_that_has_cost_a_member_is_not_to_be_continued(resumptio
     assert (check.verdict, check.remedy) == ("warn", KEEP_STOPPED)
 
 
-async def test_stage_passes_on_what_the_rollout_has_done(monkeypatch):
-    monkeypatch.setattr("replace_etcd.preflight.stages.template.report_progress", lambda _: None)
+def test_check_is_told_what_the_rollout_has_done(monkeypatch):
+    monkeypatch.setattr("replace_etcd.preflight.rollout.report_progress", lambda _: None)
     old = serves() | {"revision": 1}
     observed = upgraded(old, old, crashes(), is_removed=True, hook="etcdctl member remove a2")
     procedure = PlannedInPlace()
@@ -319,5 +317,5 @@ async def test_stage_passes_on_what_the_rollout_has_done(monkeypatch):
         resumed(Phase.CLEANING),
         [],
     )
-    _, (check, *_) = await examine_template(attempt_on(Cluster()), procedure, etcd)
+    check = examine_rollout(procedure, etcd)
     assert (check.verdict, "may do the same to etcd-0" in check.evidence) == ("refuse", True)

@@ -27,9 +27,9 @@ from replace_etcd.models.healer import Healer
 from replace_etcd.models.repair import Edit, Repair
 from replace_etcd.models.repair_steps import Resumed
 from replace_etcd.observation.healers import read_healers
+from replace_etcd.preflight import controllers
+from replace_etcd.preflight.controllers import check_edited_fields
 from replace_etcd.preflight.procedures.runbook import PlannedRunbook
-from replace_etcd.preflight.stages import objects
-from replace_etcd.preflight.stateful_set.controllers import check_edited_fields
 from replace_etcd.recovery.target import _check_healers
 from tests.support.doubles.three_pods import FakeAdminCluster
 from tests.unit.recovery.targets import target
@@ -151,9 +151,11 @@ async def test_restore_and_runbook_refuse_beside_an_automated_application(monkey
     healers, etcd = await healers_among(app(automated=automated)), SimpleNamespace(stateful_set=ETCD)
     checks = _check_healers(etcd, target().model_copy(update={"healers": healers}), is_repair=False)
     assert [check.verdict for check in checks] == verdicts
-    monkeypatch.setattr(objects, "read_healers", AsyncMock(return_value=healers))
+    monkeypatch.setattr(controllers, "read_healers", AsyncMock(return_value=healers))
     for begun, expected in ((None, verdicts), (Mock(), [])):
-        checks = await objects._examine_healers(Mock(), etcd, PlannedRunbook(), SimpleNamespace(target=begun))
+        checks = await controllers.examine_healers(
+            Mock(), etcd, PlannedRunbook(), SimpleNamespace(target=begun)
+        )
         assert [check.verdict for check in checks] == expected
 
 

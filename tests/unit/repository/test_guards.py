@@ -47,7 +47,7 @@ PREDICTED = {
     "membership/stop_rules:_why_script_deletes": ("may_be_on", "_check_disaster_recovery"),
     "membership/stop_rules:why_harmful": ("why_hook_removes", "check_successors"),
     "preflight/recheck:_try_new_pod": ("try_admission", "examine_new_pod"),
-    "preflight/trials/volume:must_be_wipeable": ("wipe_command", "try_utility_pod"),
+    "preflight/wipe:must_be_wipeable": ("wipe_command", "try_utility_pod"),
     "activities/data_directory:clean_data_directory": ("wipe_command", "try_utility_pod"),
     "recovery/password/verdicts:must_be_own_cluster": ("foreign_peers", "_choose_procedure"),
     "recovery/repair/verdicts:members_to_defragment": ("has_corrupt_alarm", "_dangers_of_defragmentation"),
@@ -75,9 +75,9 @@ UNPREDICTABLE = {
         kubernetes/edits/stateful_set:must_match_target kubernetes/edits/stateful_set:joining_patch
         kubernetes/edits/stateful_set:original_strategy_patch kubernetes/edits/stateful_set:must_have_edit
         kubernetes/held_back_pods:must_have_claims kubernetes/pods/lifecycle:create membership/successors:_observe
-        membership/stop_rules:why_not_as_planned preflight/deviations:_must_be_allowed
-        preflight/deviations:_must_have_claim preflight/deviations:_must_have_node
-        preflight/deviations:_must_have_pods preflight/procedures/in_place:must_be_stopped
+        membership/stop_rules:why_not_as_planned preflight/recheck:_must_be_allowed
+        preflight/recheck:_must_have_claim preflight/recheck:_must_have_node
+        preflight/recheck:_must_have_pods preflight/procedures/in_place:must_be_stopped
         preflight/recheck:recheck_before_change preflight/recheck:_try_new_volume
         recovery/answers:read_stateful_set recovery/kept_data/verdicts:must_all_serve
         recovery/members/verdicts:must_be_own_learner recovery/members/verdicts:pod_to_ask
@@ -101,7 +101,7 @@ UNPREDICTABLE = {
     "only a Pod of ours can show this, and it does so while the run can still roll back": """
         drill/cluster:_owner drill/edits:_edits drill/pods:_in_utility_pod drill/pods:_connect
         drill/pods:_snapshot drill/pods:_try_new_member
-        utility/examination:_must_administer_etcd preflight/trials/certificates:check_in_utility_pod
+        utility/examination:_must_administer_etcd preflight/certificates:check_in_utility_pod
         activities/recovery_data:_start_instead preflight/history:must_not_be_only_copy
         membership/failed_pod_stop:_judge_data
         snapshot/old_data_copy:must_fit snapshot/old_data_copy:make snapshot/old_data_copy:_sizes

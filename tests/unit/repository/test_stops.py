@@ -67,7 +67,7 @@ EXEMPT = {
         "kubernetes/edits/drain:_evict",
     ],
     "the owner deletes the etcd": ["record/letting_go:let_go"],
-    "it is a dry run": ["drill/cluster:evict", "preflight/trials/evictions:try_eviction"],
+    "it is a dry run": ["drill/cluster:evict", "preflight/old_pod:try_eviction"],
 }
 
 

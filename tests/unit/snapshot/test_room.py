@@ -12,7 +12,7 @@ from replace_etcd.kubernetes.pods.utility_pod import SCRATCH, utility_pod
 from replace_etcd.kubernetes.quantity import quantity
 from replace_etcd.models.errors import Forbidden, PreconditionFailed, SnapshotRefused
 from replace_etcd.models.repair import Repair, Space
-from replace_etcd.preflight.trials.admission import admit_own_pods
+from replace_etcd.preflight.own_pods import admit_own_pods
 from replace_etcd.recovery.repair.trials import with_planned_repair
 from replace_etcd.recovery.volumes.volume import MemberVolume
 from replace_etcd.settings import Settings

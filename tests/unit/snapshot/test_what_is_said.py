@@ -10,7 +10,7 @@ from activities import snapshot
 from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.models.overview import changes_of
 from replace_etcd.models.plan import SNAPSHOT, Check, Plan
-from replace_etcd.preflight.members.snapshot_copy import describe_copy, may_stay_in_pod, with_copy
+from replace_etcd.preflight.survivors import describe_copy, may_stay_in_pod, with_copy
 from replace_etcd.settings import Settings
 from tests.support.scripted.script import TARGET
 

@@ -25,8 +25,9 @@ from replace_etcd.models.plan import Check
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.steps import StepResult
 from replace_etcd.models.survey import SurveyedEtcd, SurveyRequest
+from replace_etcd.preflight.admin_cluster import examine_admin_cluster
 from replace_etcd.preflight.attempt import PreflightAttempt
-from replace_etcd.preflight.stages.objects import examine_objects
+from replace_etcd.preflight.stateful_set import examine_stateful_set
 from replace_etcd.steps.step import step
 from tests.support.etcd.scripted_etcd import NAMES, ScriptedEtcd
 
@@ -111,7 +112,8 @@ async def answers_of(cluster: AdminCluster) -> Answers:
     @step(start_to_close_timeout=timedelta(minutes=1))
     async def first_stage() -> StepResult:
         request = ReplacementRequest(user_cluster="tenant", procedure="auto")
-        checks.extend((await examine_objects(PreflightAttempt(tools, request))).checks)
+        attempt = PreflightAttempt(tools, request)
+        checks.extend((await examine_stateful_set(attempt, await examine_admin_cluster(attempt))).checks)
         return StepResult()
 
     await run(first_stage)

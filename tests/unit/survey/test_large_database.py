@@ -15,7 +15,7 @@ from replace_etcd.models.large_database import FullComparison
 from replace_etcd.models.recovery import RecoveryRequest
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.observation import kept_data
-from replace_etcd.preflight.stages import members as members_stage
+from replace_etcd.preflight import members as members_stage
 from replace_etcd.preflight.template import describe
 from replace_etcd.survey import all_etcds, direct
 from tests.support.doubles import stateful_sets as sets

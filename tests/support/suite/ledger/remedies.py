@@ -25,7 +25,7 @@ ONLY_READ = (
     "diagnosis.next_action.next_action",
     "diagnosis.advice.outside_template.dns_pods",
     "drill.members.remedy_to_diagnose",
-    "preflight.failed_check.",
+    "preflight.attempt.remedy_for_failed_check",
     "survey.direct.next_step",
 )
 """These add a command that shows a pod, a log, a plan, a new diagnosis or whether the API server is ready."""

@@ -1,1 +1,0 @@
-"""Checks of the pods that a replacement evicts or creates."""

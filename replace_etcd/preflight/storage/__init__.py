@@ -1,1 +1,0 @@
-"""Checks of the failed member's claim and volume."""
