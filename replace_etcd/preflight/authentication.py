@@ -8,7 +8,6 @@ A dry run creates no Pod, and refuses instead. The examination of a repair uses 
 from contextlib import AsyncExitStack
 from dataclasses import replace
 from functools import partial
-from typing import Any
 from urllib.parse import urlsplit
 
 from replace_etcd.diagnosis.advice.outside_template import (
@@ -40,9 +39,8 @@ from replace_etcd.observation.access import ReachedBy, client_secrets
 from replace_etcd.observation.value import Observation
 from replace_etcd.preflight.attempt import PreflightAttempt
 from replace_etcd.preflight.certificates import find_certificates
-from replace_etcd.preflight.facts import CertificateMounts, Manifest, Members, RootClient, Unfinished
+from replace_etcd.preflight.facts import Manifest, RootClient, Unfinished
 from replace_etcd.preflight.own_pods import ADMISSION, with_smallest_resources
-from replace_etcd.preflight.procedure import PlannedProcedure
 from replace_etcd.preflight.stateful_set import ExaminedObjects
 from replace_etcd.settings import Settings
 from replace_etcd.steps.step import report_progress
@@ -56,11 +54,7 @@ NO_ANSWER = Remedy.of(
     "find out why these members report their status but fail this command"
 ).then_start_again()
 START_INSTEAD = Remedy.of(
-    [
-        "run ",
-        ours("start", require_approval=True),
-        " with the same options",
-    ],
+    ["run ", ours("start", require_approval=True), " with the same options"],
     why="that command asks etcd from the client Pod and shows the plan. It changes nothing until the plan is approved",
 )
 REPAIR_POD = (
@@ -80,22 +74,41 @@ async def client_for_preflight(
     attempt: PreflightAttempt, objects: ExaminedObjects, until_the_end: AsyncExitStack, observed: Observation
 ) -> TrialClient | Check:
     """Start a client Pod that can read the members' status as root; return a refusal if that fails."""
+    settings = attempt.settings
     manifest = objects.manifest.with_pods(observed.pods)
-    client = choose_client_secret(
-        observed, attempt.request.client_secret, objects.unfinished, attempt.settings
-    )
+    client = choose_client_secret(observed, attempt.request.client_secret, objects.unfinished, settings)
     if isinstance(client, Remedy):
         return refuse_without_secret(observed.health, client)
     if not attempt.may_create_pods:
         return refuse_without_client_pod(observed.health, client)
     members = objects.procedure.members_of(observed)
-    member = member_for_client(members.observed)
-    fields = objects.needs.target_fields(manifest, [manifest.pods[member]], attempt.settings)
+    member = member_for_client(observed)
+    beside = manifest.pods[member]
+    fields = objects.needs.target_fields(manifest, [beside], settings)
     try:
         certificates, checks = await find_certificates(attempt.tools, manifest, members, member)
-        target = partial_target(manifest, members, client, certificates, fields)
-        target, verdicts = await admit_client_pod(attempt, manifest, objects.procedure, target, member)
-        refusals = [each for each in (*checks, *verdicts) if each.verdict is Verdict.REFUSE]
+        # Only those fields that describe the client Pod: the failed member is not known yet.
+        target = ReplacementTarget.model_construct(
+            user_cluster=manifest.namespace,
+            etcdctl=observed.etcdctl,
+            certificates_secret=certificates.secret,
+            certificate_volumes=certificates.volumes,
+            client_secret=client.secret,
+            client_password_key=client.password_key,
+            tolerations=[toleration.json for toleration in beside.tolerations],
+            pull_secrets=[secret.json for secret in beside.image_pull_secrets],
+            **fields,
+        )
+        target, refusal = await with_smallest_resources(
+            attempt,
+            manifest,
+            target,
+            lambda target: [_client_pod(settings, target, beside)],
+            lambda refusal: objects.procedure.excuses_refusal(refusal, beside),
+        )
+        if refusal:
+            checks.append(Check.refuse(ADMISSION, f"refused in a dry run: {refusal}", NOT_ADMITTED))
+        refusals = [each for each in checks if each.verdict is Verdict.REFUSE]
         if obstacles := [statement for each in refusals for statement in each.statements]:
             return refuse_without_client_pod(observed.health, client, *obstacles)
         return await start_client_pod(attempt.tools, target, until_the_end, observed)
@@ -107,48 +120,6 @@ async def client_for_preflight(
 def member_for_client(observed: Observation) -> str:
     """Return the pod beside which the client Pod runs. A member that denies its status is known to be running."""
     return max(observed.health.denied, key=lambda pod: observed.pods[pod].is_ready)
-
-
-def partial_target(
-    manifest: Manifest,
-    members: Members,
-    client: RootClient,
-    certificates: CertificateMounts,
-    fields: dict[str, Any],
-) -> ReplacementTarget:
-    """Return only those fields of a target that describe the client Pod: the failed member is not known yet."""
-    beside = manifest.pods[member_for_client(members.observed)]
-    return ReplacementTarget.model_construct(
-        user_cluster=manifest.namespace,
-        etcdctl=members.observed.etcdctl,
-        certificates_secret=certificates.secret,
-        certificate_volumes=certificates.volumes,
-        client_secret=client.secret,
-        client_password_key=client.password_key,
-        tolerations=[toleration.json for toleration in beside.tolerations],
-        pull_secrets=[secret.json for secret in beside.image_pull_secrets],
-        **fields,
-    )
-
-
-async def admit_client_pod(
-    attempt: PreflightAttempt,
-    manifest: Manifest,
-    procedure: PlannedProcedure,
-    target: ReplacementTarget,
-    member: str,
-) -> Judged[ReplacementTarget]:
-    """Return the target with the smallest resources for which the API server admits the client Pod."""
-    beside = manifest.pods[member]
-    admitted, refusal = await with_smallest_resources(
-        attempt,
-        manifest,
-        target,
-        lambda target: [_client_pod(attempt.settings, target, beside)],
-        lambda refusal: procedure.excuses_refusal(refusal, beside),
-    )
-    refused = Check.refuse(ADMISSION, f"refused in a dry run: {refusal}", NOT_ADMITTED)
-    return Judged(admitted, [refused] if refusal else [])
 
 
 async def start_client_pod(

@@ -39,7 +39,7 @@ from replace_etcd.observation.replica import recent_log
 from replace_etcd.observation.value import MemberEvidence, Observation
 from replace_etcd.observation.whole_etcd import sources_of, with_times_of_sources
 from replace_etcd.preflight.attempt import PreflightAttempt
-from replace_etcd.preflight.facts import IdentifiedEtcd, Manifest, Members, ReplacedMember, Resumption
+from replace_etcd.preflight.facts import IdentifiedEtcd, Manifest, Members, Resumption
 from replace_etcd.preflight.new_volume import has_claim
 from replace_etcd.preflight.procedure import PlannedProcedure
 from replace_etcd.steps.step import report_progress
@@ -107,7 +107,7 @@ async def confirm_silence(
             probes = await probe_failed_member(attempt.tools, etcd, container_is_running=is_running)
         except ReplacementError as error:
             return Silence(members, [attempt.refusal_for("check silence", error)], since)
-        members, checks = check_silence(procedure, members, etcd.replaced, probes)
+        members, checks = check_silence(procedure, etcd, probes)
     checks += check_cause(
         etcd.manifest,
         members,
@@ -203,13 +203,10 @@ def _has_result(container: str, pod: Pod | None) -> bool:
 
 
 def check_silence(
-    procedure: PlannedProcedure,
-    members: Members,
-    replaced: ReplacedMember,
-    probes: dict[str, CommandOutcome[MemberStatus]],
+    procedure: PlannedProcedure, etcd: IdentifiedEtcd, probes: dict[str, CommandOutcome[MemberStatus]]
 ) -> Judged[Members]:
     """Refuse if the failed member has answered a survivor's probe. Return the members, updated with the probes."""
-    replica = replaced.replica
+    members, replica = etcd.members, etcd.replica
 
     def with_answer(answer: ClusterHealth) -> Members:
         return replace(procedure.members_of(members.observed.with_answers(answer)), statuses=members.statuses)
@@ -218,7 +215,7 @@ def check_silence(
         if probe.error and denial_in(str(probe.error)):
             evidence = f"{url} answers, but denies its status: {probe.error}"
             return Judged(members, [Check.refuse(SILENT, evidence, remedy_to_ask([str(probe.error)]))])
-        if probe.value and probe.value.member_id == replaced.member.id:
+        if probe.value and probe.value.member_id == etcd.replaced.member.id:
             remedy = Remedy.of("replace nothing", why="the member has recovered")
             refusal = Check.needless(SILENT, f"{url} answers", remedy)
             return Judged(with_answer(ClusterHealth({replica: probe.value})), [refusal])

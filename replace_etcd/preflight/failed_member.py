@@ -9,11 +9,11 @@ from replace_etcd.etcd.etcdctl import belongs_to, is_address, reachable_urls
 from replace_etcd.kubernetes.ordinals import ordinal_of
 from replace_etcd.models.commands import ours
 from replace_etcd.models.large_database import remedy_to_compare_in_full
-from replace_etcd.models.plan import NOTHING_TO_REPLACE, Check, Member, Verdict
+from replace_etcd.models.plan import NOTHING_TO_REPLACE, Check, Member, any_refusal
 from replace_etcd.models.remedy import RESOLVE_RETRY, START_AGAIN, Remedy
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.target import OtherMember, Survivor
-from replace_etcd.preflight import resume
+from replace_etcd.preflight import new_volume, resume
 from replace_etcd.preflight.attempt import PreflightAttempt
 from replace_etcd.preflight.authentication import choose_client_secret, running_client
 from replace_etcd.preflight.facts import (
@@ -27,11 +27,6 @@ from replace_etcd.preflight.facts import (
     Unidentified,
 )
 from replace_etcd.preflight.new_member import check_initial_cluster, check_member_names, listed_by_template
-from replace_etcd.preflight.new_volume import (
-    check_serving_member,
-    may_leave_ready_node,
-    serving_member_to_move,
-)
 from replace_etcd.preflight.old_data import is_proved_wrong, keeps_old_data
 from replace_etcd.preflight.procedure import PlannedProcedure
 
@@ -72,23 +67,18 @@ def identify_member(
     procedure: PlannedProcedure,
     unfinished: Unfinished,
     majority: Members,
-    *,
-    checks: list[Check],
 ) -> IdentifiedEtcd | Unidentified:
-    """Find the member that has failed or is to move. The result has the earlier `checks`, too."""
+    """Find the member that has failed, that is to move, or that a drill checks."""
     request = attempt.request
-    checks = [*checks]
-    if mover := serving_member_to_move(majority, unfinished, request):
-        checks.append(check_serving_member(manifest, majority, mover))
-        if checks[-1].verdict is Verdict.REFUSE:
-            return Unidentified(checks, majority, mover)
-        majority = majority.without([mover])
+    checks = []
+    if mover := new_volume.serving_member_to_move(majority, unfinished, request):
+        checks.append(new_volume.check_serving_member(manifest, majority, mover))
     elif attempt.is_drill:
         mover = request.failed_replica or ""
         checks.append(_check_drill(manifest, majority, mover))
-        if checks[-1].verdict is Verdict.REFUSE:
-            return Unidentified(checks, majority, mover)
-        majority = majority.without([mover])
+    if any_refusal(checks):
+        return Unidentified(checks, majority, mover)
+    majority = majority.without([mover])
 
     found = find_failed_member(manifest, procedure, majority, unfinished, request)
     checks += found.checks
@@ -97,11 +87,9 @@ def identify_member(
         return Unidentified(checks, majority, found.replaced.replica, found.resumption.resume)
     if not found.resumption.has_new_voter:
         checks.append(check_initial_cluster(manifest, procedure, majority.listed, found.replaced))
-    client = running_client(
-        majority.observed,
-        choose_client_secret(majority.observed, request.client_secret, unfinished, attempt.settings),
-    )
-    may_move = not found.replaced.other_members and may_leave_ready_node(
+    chosen = choose_client_secret(majority.observed, request.client_secret, unfinished, attempt.settings)
+    client = running_client(majority.observed, chosen)
+    may_move = not found.replaced.other_members and new_volume.may_leave_ready_node(
         manifest, majority, found.replaced.replica, found.resumption, request
     )
     replaced = replace(found.replaced, serves=bool(mover), is_drilled=attempt.is_drill, may_move=may_move)
@@ -139,7 +127,7 @@ def find_failed_member(
             ReplacedMember(""), start, [_refuse_several(manifest, members, suspects, unfinished)]
         )
     suspects = _one_at_a_time(suspects, request.failed_replica)
-    found = _failure_among(suspects, manifest, procedure, members, start, new_volume=request.new_volume)
+    found = _failure_among(suspects, manifest, procedure, members, start, may_move=request.new_volume)
     if found is None:
         if len(members.listed) < manifest.replicas:
             refusal = Check.refuse(NAME, str(suspects), "add the missing member first")
@@ -227,14 +215,14 @@ def _failure_among(
     members: Members,
     start: Resumption,
     *,
-    new_volume: bool,
+    may_move: bool,
 ) -> tuple[ReplacedMember, Resumption] | None:
     """Pair the suspects with a replica and the point to resume at; None if there is nothing to replace."""
     if suspects.members and not suspects.pods:
         return None
     if suspects.members:
         replaced = suspects.to_replace(suspects.pods[0], suspects.members[0])
-        may_leave_volume = new_volume and len(members.silent) == 1
+        may_leave_volume = may_move and len(members.silent) == 1
         is_lost = may_leave_volume and members.observed.member(replaced.replica).is_volume_lost
         return resume.resume_with_silent_member(
             manifest, procedure, members, replaced, start, volume_is_lost=is_lost

@@ -173,7 +173,8 @@ async def judge_members(
     if majority is None:
         return Unidentified(checks, members)
 
-    return identify_member(attempt, manifest, procedure, unfinished, majority, checks=checks)
+    found = identify_member(attempt, manifest, procedure, unfinished, majority)
+    return replace(found, checks=[*checks, *found.checks])
 
 
 async def _refuse_members_left(

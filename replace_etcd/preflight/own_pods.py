@@ -41,15 +41,6 @@ from replace_etcd.preflight.node import examine_site
 from replace_etcd.preflight.procedure import NewMemberStart, PlannedProcedure
 from replace_etcd.preflight.stateful_set import ExaminedObjects
 from replace_etcd.preflight.target import target_of
-from replace_etcd.preflight.wipe import (
-    ANOTHER_IMAGE,
-    FILES,
-    check_full_volume,
-    list_in_failed_container,
-    list_in_trial_pod,
-    missing_tools,
-    try_volume,
-)
 from replace_etcd.settings import PUBLIC_UTILITY_IMAGE, Settings
 from replace_etcd.snapshot.room import why_snapshot_exceeds_limit, with_room
 from replace_etcd.steps.step import report_progress
@@ -84,7 +75,7 @@ async def try_own_pods(
         return Judged(target, checks)
     may_list = attempt.request.dry_run and site.node.is_ready and not target.volume_to_leave
     if may_list and (
-        contents := await list_in_failed_container(attempt.tools, etcd.manifest, target.replica)
+        contents := await wipe.list_in_failed_container(attempt.tools, etcd.manifest, target.replica)
     ):
         checks.append(wipe.check_files(target, contents))
         if not target.log_path:  # a separate log directory was not measured: the container has other paths
@@ -238,7 +229,7 @@ async def try_utility_pod(tools: Toolbox, target: ReplacementTarget, *, sees_nod
             else:
                 checks.append(await check_image(tools, target, pod))
                 if not any_refusal(checks) and trial_pod.can_mount_volume(target):
-                    trial = await try_volume(tools.cluster, target, pod, trial_pod.RUN)
+                    trial = await wipe.try_volume(tools.cluster, target, pod, trial_pod.RUN)
                     checks += trial.checks
                     checks += history.announce(target, has_room=trial.has_room_to_defragment)
     except ReplacementError as error:
@@ -253,10 +244,10 @@ async def check_image(tools: Toolbox, target: ReplacementTarget, pod: Pod) -> Ch
     image = target.utility_image or tools.settings.utility_image
     tried = f"{image} on {target.utility_node or target.node}"
     if failure := lifecycle.failure_of(pod):
-        remedy = where_to_copy(image) if failure.cause in lifecycle.NOT_PULLED else ANOTHER_IMAGE
+        remedy = where_to_copy(image) if failure.cause in lifecycle.NOT_PULLED else wipe.ANOTHER_IMAGE
         return Check.refuse(IMAGE, f"{tried}: {failure.description}", remedy)
-    if missing := await missing_tools(tools, pod):
-        return Check.refuse(IMAGE, f"{tried}: it has no {', '.join(missing)}", ANOTHER_IMAGE)
+    if missing := await wipe.missing_tools(tools, pod):
+        return Check.refuse(IMAGE, f"{tried}: it has no {', '.join(missing)}", wipe.ANOTHER_IMAGE)
     return Check.ok(IMAGE, f"{tried} starts, and has the tools")
 
 
@@ -272,8 +263,8 @@ async def name_files_of_full_volume(
     try:
         contents = await _contents(attempt, objects, etcd, site)
     except ReplacementError as error:
-        return [Check.warn(FILES, f"the files could not be listed: {error}")]
-    return [check_full_volume(contents, is_dry_run=attempt.request.dry_run)]
+        return [Check.warn(wipe.FILES, f"the files could not be listed: {error}")]
+    return [wipe.check_full_volume(contents, is_dry_run=attempt.request.dry_run)]
 
 
 async def _contents(
@@ -285,7 +276,11 @@ async def _contents(
     manifest = objects.manifest.with_pods(etcd.members.observed.pods if etcd.members else {})
     if attempt.request.dry_run:
         is_reachable = site is None or site.node.is_ready
-        return await list_in_failed_container(attempt.tools, manifest, etcd.replica) if is_reachable else None
+        return (
+            await wipe.list_in_failed_container(attempt.tools, manifest, etcd.replica)
+            if is_reachable
+            else None
+        )
     if isinstance(etcd, Unidentified):
         return None
     # The refusal may have ended the preflight before it found the volume and the node.
@@ -295,15 +290,11 @@ async def _contents(
     start = NewMemberStart(objects.procedure)
     target = target_of(attempt, objects, etcd, site, Placement(), start=start)
     target, _ = await admit_own_pods(
-        attempt,
-        manifest,
-        objects.procedure,
-        target,
-        joins_only=etcd.resumption.joins_only,
+        attempt, manifest, objects.procedure, target, joins_only=etcd.resumption.joins_only
     )
     if trial_pod.can_mount_volume(target):
-        return await list_in_trial_pod(attempt.tools, target)
-    return await list_in_failed_container(attempt.tools, manifest, etcd.replica)
+        return await wipe.list_in_trial_pod(attempt.tools, target)
+    return await wipe.list_in_failed_container(attempt.tools, manifest, etcd.replica)
 
 
 def check_image_on_node(image: str, node: ReplicaNode, *, is_dry_run: bool) -> list[Check]:

@@ -35,12 +35,12 @@ from replace_etcd.preflight.facts import (
 from replace_etcd.preflight.old_data import chosen_source
 from replace_etcd.preflight.procedure import PlannedProcedure
 from replace_etcd.preflight.rights import GRANT, pod_volume_rights
+from replace_etcd.preflight.volume import NEW_POD_VOLUME
 from replace_etcd.preflight.wipe import BESIDE_THE_DATABASE, ROOM
 
 SAME_NODE = "new pod on the same node"
 ALONE = "no other pod on the volume"
 DEAD_NODE = "data on a failed node"
-NEW_VOLUME = "volume of the new pod"
 ADDS_ITSELF = "pod that adds itself"
 LATER_START = "later start without data"
 PLAN_AGAIN = "plan again"
@@ -211,7 +211,7 @@ def check_template(
     try:
         new = locate_data(started, manifest.container)
     except NotFound as error:
-        return [Check.refuse(NEW_VOLUME, f"in the pod template, {error}", remedy)]
+        return [Check.refuse(NEW_POD_VOLUME, f"in the pod template, {error}", remedy)]
     checks = []
     is_same = (new.volume, new.data_path, new.log_path) == (
         volume.pod_volume,
@@ -223,7 +223,7 @@ def check_template(
             f"{replica} has its data in {volume.data_path!r} of {volume.pod_volume}, but the pod template in"
             f" {new.data_path!r} of {new.volume}, which is not checked"
         )
-        checks.append(Check.refuse(NEW_VOLUME, evidence, remedy))
+        checks.append(Check.refuse(NEW_POD_VOLUME, evidence, remedy))
     cordoned = Node({"spec": {"unschedulable": True}})
     if procedure.model.cordons_node and not volume.ends_with_pod and not untolerated_taints(pod, cordoned):
         evidence = f"the pod template tolerates {CORDON}, so the new pod would start on the old data despite the cordon"

@@ -230,7 +230,7 @@ def permanent_changes(health: ClusterHealth, target: ReplacementTarget) -> list[
     return changes
 
 
-def is_planned_new_member(member: Member, target: ReplacementTarget) -> bool:
+def _is_planned_new_member(member: Member, target: ReplacementTarget) -> bool:
     """Whether this is the new member that, according to the plan, was already added and has never started."""
     return member.id == target.added_member_id and not member.started
 
@@ -238,7 +238,7 @@ def is_planned_new_member(member: Member, target: ReplacementTarget) -> bool:
 def _changes_of_members(members: list[Member], target: ReplacementTarget) -> list[str]:
     planned = {survivor.member_id for survivor in target.survivors}
     failed = {each.member_id for each in target.other_members}
-    members = [each for each in members if each.id not in failed and not is_planned_new_member(each, target)]
+    members = [each for each in members if each.id not in failed and not _is_planned_new_member(each, target)]
     listed = {member.id for member in members if member.id != target.member_id}
     changes = []
     if listed != planned:

@@ -21,12 +21,7 @@ from replace_etcd.observation import namespace
 from replace_etcd.observation.lookup import FoundEtcd, find_container, find_requested
 from replace_etcd.observation.observe import observe, read_objects
 from replace_etcd.observation.permissions import observe_limits
-from replace_etcd.preflight.admin_cluster import (
-    ExaminedCluster,
-    for_product,
-    for_resumption,
-    remedy_to_delete_config_map,
-)
+from replace_etcd.preflight import admin_cluster
 from replace_etcd.preflight.attempt import PreflightAttempt
 from replace_etcd.preflight.controllers import check_who_replaces, examine_healers
 from replace_etcd.preflight.facts import Budget, Manifest, Members, Product, Unfinished
@@ -85,16 +80,18 @@ class ExaminedObjects:
     """Read only if the run needs them paused."""
 
 
-async def examine_stateful_set(attempt: PreflightAttempt, cluster: ExaminedCluster) -> ExaminedObjects:
+async def examine_stateful_set(
+    attempt: PreflightAttempt, cluster: admin_cluster.ExaminedCluster
+) -> ExaminedObjects:
     """Find and check the StatefulSet. The result also has those verdicts of the `cluster` that apply to this etcd."""
     report_progress(CHECK_OBJECTS)
     unfinished = cluster.unfinished
     manifest, refusals = await _find_stateful_set(attempt, unfinished)
     if refusals:
         return ExaminedObjects(manifest, checks=[*cluster.checks, *refusals], is_fatal=True)
-    checks = for_product(cluster.checks, manifest)
+    checks = admin_cluster.for_product(cluster.checks, manifest)
     if manifest.is_vendors:
-        checks = checks + for_resumption(cluster.checks_if_vendors, unfinished)
+        checks = checks + admin_cluster.for_resumption(cluster.checks_if_vendors, unfinished)
 
     examined = await examine_manifest(attempt, manifest, unfinished)
     refusals = [attempt.refusal_for(CHECK_OBJECTS, examined.error)] if examined.error else []
@@ -216,7 +213,7 @@ def refuse_stateful_set(found: FoundEtcd, unfinished: Unfinished, namespace: str
         start = ours("start", user_cluster=namespace, stateful_set=begun)
         return Check.refuse(name, evidence, Remedy.of("finish that replacement first", start))
     node = unfinished.record.node
-    delete = remedy_to_delete_config_map(
+    delete = admin_cluster.remedy_to_delete_config_map(
         "delete the record, but only if the StatefulSet is gone for good", namespace, record_name
     )
     remedy = Remedy.of(f"check that {node} is not left cordoned").followed_by(delete)

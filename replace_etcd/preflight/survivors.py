@@ -29,12 +29,8 @@ from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.observation.access import ReachedBy
 from replace_etcd.observation.survivors import compare_survivors, read_alarms, read_user_list
 from replace_etcd.observation.value import Unread
+from replace_etcd.preflight import authentication
 from replace_etcd.preflight.attempt import PreflightAttempt
-from replace_etcd.preflight.authentication import (
-    check_administration,
-    choose_client_endpoint,
-    choose_client_secret,
-)
 from replace_etcd.preflight.cause import Silence, confirm_silence
 from replace_etcd.preflight.facts import IdentifiedEtcd, Members, ReplacedMember, Resumption, RootClient
 from replace_etcd.preflight.new_member import joins_as_learner
@@ -107,7 +103,7 @@ async def ask_survivors(
     replaced = etcd.replaced
     pods = [survivor.pod for survivor in replaced.survivors]
     checks = check_statuses_and_quorum(procedure, etcd, attempt.request.join_as)
-    chosen = choose_client_secret(
+    chosen = authentication.choose_client_secret(
         etcd.members.observed, attempt.request.client_secret, etcd.resumption.unfinished, tools.settings
     )
     has_own_alarm = False
@@ -117,7 +113,9 @@ async def ask_survivors(
         checks += [*verdicts, *check_etcd_version(members.statuses.values())]
 
         user_list = await read_user_list(tools, members.observed, pods[0])
-        client, verdicts = check_administration(user_list, etcd.client, chosen, replaced.survivors)
+        client, verdicts = authentication.check_administration(
+            user_list, etcd.client, chosen, replaced.survivors
+        )
         checks += verdicts
         if user_list.exit_code == 0:
             checks.append(check_data(await compare_survivors(tools, members.observed, pods)))
@@ -134,7 +132,7 @@ async def ask_survivors(
         )
     )
     try:
-        client, verdicts = await choose_client_endpoint(
+        client, verdicts = await authentication.choose_client_endpoint(
             tools, ReachedBy.of(members.observed), client, replaced.survivors
         )
     except ReplacementError as error:

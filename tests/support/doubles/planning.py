@@ -70,7 +70,7 @@ class Cluster(ScriptedEtcd):
 
 @dataclass(frozen=True)
 class Situation:
-    """The results of the stages up to the site, when kube-etcd-1 crashes on node-1. A test may edit the objects."""
+    """What the preflight has found up to the site, when kube-etcd-1 crashes on node-1. A test may edit it."""
 
     manifest: Manifest
     procedure: PlannedProcedure

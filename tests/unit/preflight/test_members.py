@@ -1,35 +1,24 @@
 """The preflight checks of etcd refuse each unsafe state, and pass a cluster with exactly one failed member."""
 
-import asyncio
-import json
 import time
 from collections import Counter
 from collections.abc import Callable
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from typing import Any
-from unittest.mock import AsyncMock
 
 import pytest
 
 from replace_etcd.etcd import keyspace
-from replace_etcd.etcd.etcdctl import parse_alarms
 from replace_etcd.kubernetes.cluster import CommandResult, Object
 from replace_etcd.kubernetes.objects import Event, Pod, StatefulSet
 from replace_etcd.models.errors import ConnectionLost, Forbidden, NotSent, NotYet, Unreachable
 from replace_etcd.models.phase import Phase
-from replace_etcd.models.plan import NOTHING_TO_REPLACE, Check, Member, Verdict
+from replace_etcd.models.plan import NOTHING_TO_REPLACE, Check, Verdict
 from replace_etcd.models.record import Record
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.result import Outcome
-from replace_etcd.models.target import Survivor
 from replace_etcd.preflight import members as members_stage
-from replace_etcd.preflight import survivors as survivors_stage
-from replace_etcd.preflight.attempt import PreflightAttempt
-from replace_etcd.preflight.facts import ReplacedMember
-from replace_etcd.preflight.stateful_set import ExaminedObjects
-from replace_etcd.preflight.survivors import check_alarms, examine_survivors, with_standing_alarm
-from tests.support.doubles.planning import members_of, planning, resumed
 from tests.support.doubles.records import record
 from tests.support.etcd import scripted_etcd
 from tests.support.etcd.etcd_checks import NO_WAITS, check_request
@@ -202,27 +191,6 @@ async def test_a_member_that_answers_a_survivor_is_not_replaced(monkeypatch: pyt
     assert refused(checks) == {"the failed member is silent": "https://kube-etcd-1:2379 answers"}
 
 
-async def test_failed_preflight_attempt_cancels_its_pending_probe(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The failed member is probed concurrently with the checks of the survivors."""
-    asking: list[asyncio.Task[Any] | None] = []
-
-    async def asks(*_: object) -> None:
-        asking.append(asyncio.current_task())
-        await asyncio.Event().wait()
-
-    monkeypatch.setattr(survivors_stage, "confirm_silence", asks)
-    monkeypatch.setattr(survivors_stage, "examine_rights", AsyncMock(return_value=[]))
-    monkeypatch.setattr(
-        survivors_stage, "ask_survivors", AsyncMock(side_effect=ConnectionLost("the API server restarts"))
-    )
-    situation = planning()
-    with pytest.raises(ConnectionLost):
-        await examine_survivors(
-            PreflightAttempt(None, REQUEST), ExaminedObjects(situation.manifest), situation.etcd
-        )
-    assert [task is not None and task.cancelled() for task in asking] == [True]
-
-
 async def test_a_cluster_with_one_failed_member_passes() -> None:
     checks = await run_checks(ScriptedEtcd(), failed_replica="kube-etcd-1")
     assert refused(checks) == {}
@@ -393,39 +361,6 @@ async def test_an_alarm_of_the_failed_member_is_a_warning() -> None:
     checks = await run_checks(etcd)
     assert refused(checks) == {}
     assert "NOSPACE" in checks["alarm of the failed member"].evidence
-
-
-@pytest.mark.parametrize(
-    ("alarm", "from_", "stands"),
-    [
-        ({"memberID": 99, "alarm": 1}, Phase.ADDING, True),  # the removed member's
-        ({"memberID": 11, "alarm": 1}, Phase.ADDING, None),  # its successor's own
-        ({"memberID": 10, "alarm": 1}, Phase.ADDING, None),  # a survivor's
-        ({"memberID": 99, "alarm": 2}, Phase.ADDING, True),  # the step that disarms it compares the hashes
-        ({"memberID": 10, "alarm": 2}, Phase.ADDING, None),
-        ({"alarm": 1}, Phase.ADDING, None),
-        ({"memberID": 99, "alarm": 1}, None, None),  # of an earlier member, for an unknown reason
-        (
-            {"memberID": 99, "alarm": 1},
-            Phase.PROTECTING,
-            False,
-        ),  # disarmed after the removal of its successor
-    ],
-)
-def test_resumed_run_disarms_an_alarm_of_the_removed_member(
-    alarm: dict[str, int], from_: Phase | None, stands: bool | None
-) -> None:
-    listed = [Member(id=one, name=f"kube-etcd-{n}", peer_urls=[]) for n, one in enumerate("abc")]
-    survivors = [Survivor(pod=NAMES[n], pod_uid="u", member_id=listed[n].id) for n in (0, 2)]
-    members = members_of(planning().manifest, listed)
-    alarms = parse_alarms(json.dumps({"alarms": [alarm]}))
-    is_own, checks = check_alarms(
-        alarms, members, ReplacedMember(NAMES[1], listed[1], survivors), resumed(from_)
-    )
-    assert [check.name for check in checks if check.verdict is REFUSE] == (
-        [] if stands is not None else ["no alarm"]
-    )
-    assert (is_own and with_standing_alarm(resumed(from_)).resume.alarm_stands) is bool(stands)
 
 
 async def test_a_version_known_to_corrupt_is_a_warning() -> None:

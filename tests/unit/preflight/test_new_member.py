@@ -13,6 +13,8 @@ from replace_etcd.models.target import Survivor
 from replace_etcd.preflight.attempt import PreflightAttempt
 from replace_etcd.preflight.facts import IdentifiedEtcd, Manifest, ReplacedMember, Resumption
 from replace_etcd.preflight.new_member import (
+    check_joining,
+    check_member_names,
     check_probes,
     examine_service,
     fatal_probe,
@@ -20,7 +22,12 @@ from replace_etcd.preflight.new_member import (
     service_of,
 )
 from replace_etcd.preflight.procedures.runbook import PlannedRunbook
-from tests.support.doubles.planning import members_of
+from tests.support.doubles.planning import (
+    members_of,
+    only,
+    planning,
+    pod_spec_of,
+)
 from tests.support.etcd.scripted_etcd import NAMES, ScriptedEtcd, status_of
 
 OK = Verdict.OK
@@ -178,3 +185,40 @@ async def test_another_product_is_refused_before_its_startup_probe_can_restart_t
     vcluster = {"container": {"startupProbe": probe}, "labels": {"app": "vcluster-etcd"}}
     assert (await run_checks(**vcluster, megabytes=4000))["probes of new pods"].verdict is OK
     assert (await run_checks(**vcluster, megabytes=5000))["probes of new pods"].verdict is REFUSE
+
+
+@pytest.mark.parametrize(("name", "verdict"), [(NAMES[1], Verdict.REFUSE), (NAMES[0], Verdict.WARN)])
+def test_duplicate_member_name_refuses_only_if_it_is_the_failed_members(name, verdict):
+    situation = planning()
+    first, failed, last = situation.members.listed
+    checks = check_member_names([first, failed, last.model_copy(update={"name": name})], situation.replaced)
+    assert f"the member list has the name {name} twice" in only(checks, verdict).evidence
+
+
+@pytest.mark.parametrize(
+    ("change", "words"),
+    [
+        (
+            {"args": ["--name=x", "--initial-cluster=y=https://y:2380"]},
+            "the name x, which --initial-cluster lacks",
+        ),
+        ({"args": ["--name=x", "--initial-cluster=x=https://kube-etcd-0:2380"]}, "which member a0 has"),
+        ({"args": ["--discovery=https://discovery.example/1"]}, "--discovery"),
+        ({"image": "etcd:v3.5.21"}, "etcd 3.5 cannot join a cluster of version 3.6"),
+    ],
+)
+def test_template_with_which_etcd_cannot_join_is_refused(change, words):
+    situation = planning()
+    pod_spec_of(situation.manifest)["containers"][0] |= change
+    members = situation.members
+    checks = [
+        check_joining(
+            situation.manifest,
+            situation.procedure,
+            situation.replaced,
+            Resumption(),
+            listed=members.listed,
+            statuses=members.statuses,
+        )
+    ]
+    assert words in only(checks, Verdict.REFUSE).evidence

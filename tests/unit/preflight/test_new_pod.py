@@ -20,12 +20,11 @@ from replace_etcd.models.plan import Verdict
 from replace_etcd.preflight.controllers import check_who_replaces
 from replace_etcd.preflight.facts import Placement, Resumption, Unfinished
 from replace_etcd.preflight.image_scripts import examine_scripts
-from replace_etcd.preflight.new_member import check_joining, check_member_names, check_new_member
+from replace_etcd.preflight.new_member import check_new_member
 from replace_etcd.preflight.new_pod import check_scheduler, examine_new_pod
-from replace_etcd.preflight.old_pod import check_old_pod
 from replace_etcd.preflight.procedures.in_place import PlannedInPlace
 from replace_etcd.preflight.stateful_set import PodNeeds
-from replace_etcd.preflight.volume import check_claims, check_data_claim
+from replace_etcd.preflight.volume import check_claims
 from replace_etcd.settings import Settings
 from tests.support.doubles import stateful_sets
 from tests.support.doubles.planning import (
@@ -51,22 +50,6 @@ async def of_new_pod(situation, cluster=None, *, has_own_alarm=False):
     return await examine_new_pod(
         attempt, situation.procedure, etcd, situation.site, Placement(), needs=PodNeeds(), may_try=False
     )
-
-
-def of_old_pod(situation):
-    return [
-        check_old_pod(
-            situation.manifest,
-            situation.replaced,
-            Resumption(),
-            situation.site.node,
-            situation.site.around.now,
-        )
-    ]
-
-
-def of_claim(situation, *, is_refused):
-    return check_data_claim(situation.etcd, situation.site, is_left=False, is_refused=is_refused)
 
 
 async def test_an_ordinary_replacement_creates_no_pod_and_has_no_warning():
@@ -129,22 +112,6 @@ async def test_ordered_ready_requires_ready_pods_at_lower_ordinals(unready, poli
     situation.manifest.pods[NAMES[unready]]["status"] = {}
     checks = await of_new_pod(situation, has_own_alarm=has_alarm)
     assert [check.verdict for check in not_ok(checks)] == verdicts
-
-
-@pytest.mark.parametrize(("pods", "verdict"), [(NAMES, Verdict.WARN), (NAMES[1:2], Verdict.REFUSE)])
-def test_finalizer_refuses_unless_every_pod_has_it(pods, verdict):
-    situation = planning()
-    for name in pods:
-        situation.manifest.pods[name]["metadata"]["finalizers"] = ["example.com/backup"]
-    checks = of_old_pod(situation)
-    assert "example.com/backup" in only(checks, verdict).evidence
-
-
-def test_a_pod_that_the_kubelet_cannot_stop_is_refused():
-    situation = planning()
-    situation.failed_pod["metadata"]["deletionTimestamp"] = "2020-01-01T00:00:00Z"
-    checks = of_old_pod(situation)
-    assert "should have terminated" in only(checks, Verdict.REFUSE).evidence
 
 
 @pytest.mark.parametrize("field", ["schedulerName", "nodeName"])
@@ -219,58 +186,6 @@ def test_the_trial_has_no_data_no_label_and_no_command_of_the_template():
     }
     trial["status"] = {"containerStatuses": [{"name": "init", **ended}, {"name": "etcd", **ended}]}
     assert list(failures(trial)) == ["container etcd (etcd:v3.6.4): StartError: exec format error"]
-
-
-@pytest.mark.parametrize("problem", ["terminating", "lost"])
-def test_remedy_for_a_claim_removes_the_member_before_it_deletes_anything(problem):
-    situation = planning()
-    if problem == "lost":
-        situation.site.volume.claim["status"] = {"phase": "Lost"}
-    else:
-        situation.site.volume.claim["metadata"]["deletionTimestamp"] = "noon"
-    checks = of_claim(situation, is_refused=False)
-    (command,) = only(checks, Verdict.REFUSE).commands
-    steps = command.split(" && ")
-    assert steps[0].endswith("member remove a1")
-    assert steps[-1] == "kubectl -n tenant delete pod kube-etcd-1"
-    assert only(of_claim(situation, is_refused=True), Verdict.REFUSE).commands == []
-
-
-@pytest.mark.parametrize(("name", "verdict"), [(NAMES[1], Verdict.REFUSE), (NAMES[0], Verdict.WARN)])
-def test_duplicate_member_name_refuses_only_if_it_is_the_failed_members(name, verdict):
-    situation = planning()
-    first, failed, last = situation.members.listed
-    checks = check_member_names([first, failed, last.model_copy(update={"name": name})], situation.replaced)
-    assert f"the member list has the name {name} twice" in only(checks, verdict).evidence
-
-
-@pytest.mark.parametrize(
-    ("change", "words"),
-    [
-        (
-            {"args": ["--name=x", "--initial-cluster=y=https://y:2380"]},
-            "the name x, which --initial-cluster lacks",
-        ),
-        ({"args": ["--name=x", "--initial-cluster=x=https://kube-etcd-0:2380"]}, "which member a0 has"),
-        ({"args": ["--discovery=https://discovery.example/1"]}, "--discovery"),
-        ({"image": "etcd:v3.5.21"}, "etcd 3.5 cannot join a cluster of version 3.6"),
-    ],
-)
-def test_template_with_which_etcd_cannot_join_is_refused(change, words):
-    situation = planning()
-    pod_spec_of(situation.manifest)["containers"][0] |= change
-    members = situation.members
-    checks = [
-        check_joining(
-            situation.manifest,
-            situation.procedure,
-            situation.replaced,
-            Resumption(),
-            listed=members.listed,
-            statuses=members.statuses,
-        )
-    ]
-    assert words in only(checks, Verdict.REFUSE).evidence
 
 
 def test_state_existing_from_an_unfinished_run_does_not_mean_that_the_image_adds_the_member():

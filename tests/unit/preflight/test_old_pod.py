@@ -10,13 +10,18 @@ from replace_etcd.kubernetes.objects import DisruptionBudget, Node, PersistentVo
 from replace_etcd.models.plan import Verdict, any_refusal
 from replace_etcd.models.request import PdbMode
 from replace_etcd.preflight import old_pod
-from replace_etcd.preflight.facts import Budget, Manifest
-from replace_etcd.preflight.old_pod import check_drain, check_eviction, examine_old_pod
+from replace_etcd.preflight.facts import Budget, Manifest, Resumption
+from replace_etcd.preflight.old_pod import check_drain, check_eviction, check_old_pod, examine_old_pod
 from replace_etcd.preflight.stateful_set import ExaminedObjects
 from replace_etcd.settings import Settings
 from tests.support.doubles import stateful_sets
-from tests.support.doubles.planning import READY, attempt_on, planning
-from tests.support.etcd.scripted_etcd import ScriptedEtcd
+from tests.support.doubles.planning import (
+    READY,
+    attempt_on,
+    only,
+    planning,
+)
+from tests.support.etcd.scripted_etcd import NAMES, ScriptedEtcd
 
 UNDECIDED = Eviction(admitted=False, status=429, reason="is still being processed", undecided=True)
 NO_ROOM = Eviction(admitted=False, status=429, reason="needs 2 healthy pods and has 1 currently")
@@ -108,3 +113,31 @@ async def test_worker_stops_the_drain_unless_its_pod_would_stay_anyway(owner, ve
     drained, _ = await drain_verdicts(tools, [pod], delete_emptydir_data=False, force=False, skip=set())
     check = check_drain(drained, [], {}, "worker-1")
     assert (check.verdict, "own pod" in check.evidence) == (verdict, verdict is Verdict.REFUSE)
+
+
+def of_old_pod(situation):
+    return [
+        check_old_pod(
+            situation.manifest,
+            situation.replaced,
+            Resumption(),
+            situation.site.node,
+            situation.site.around.now,
+        )
+    ]
+
+
+@pytest.mark.parametrize(("pods", "verdict"), [(NAMES, Verdict.WARN), (NAMES[1:2], Verdict.REFUSE)])
+def test_finalizer_refuses_unless_every_pod_has_it(pods, verdict):
+    situation = planning()
+    for name in pods:
+        situation.manifest.pods[name]["metadata"]["finalizers"] = ["example.com/backup"]
+    checks = of_old_pod(situation)
+    assert "example.com/backup" in only(checks, verdict).evidence
+
+
+def test_a_pod_that_the_kubelet_cannot_stop_is_refused():
+    situation = planning()
+    situation.failed_pod["metadata"]["deletionTimestamp"] = "2020-01-01T00:00:00Z"
+    checks = of_old_pod(situation)
+    assert "should have terminated" in only(checks, Verdict.REFUSE).evidence
