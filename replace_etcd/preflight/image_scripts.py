@@ -72,23 +72,25 @@ async def hooks_of(
     return [(container, await read_hook(cluster, observed, container, readers)) for container in hooked]
 
 
-async def try_admitted_hook(tools: Toolbox, etcd: IdentifiedEtcd, admitted: Pod) -> list[Check]:
+async def try_admitted_hook(
+    tools: Toolbox, observed: Observation, admitted: Pod, survivors: Collection[str], resumption: Resumption
+) -> list[Check]:
     """Refuse if admission gives the new pod's etcd a preStop hook that may remove the member.
 
     The runbook restarts that pod. It can suspend a hook of the template, but not a hook that admission adds.
     """
-    observed = etcd.manifest.objects
     template, name = observed.stateful_set.template, observed.container.name
     if template.container_spec(name).pre_stop:  # `check_image_scripts` handles the template's hooks
         return []
     stated = as_stated(admitted, template, name)
+    etcd = stated.container_spec(name)
     # `hooks_of` reads every container, so drop all but etcd's.
-    only_etcd = stated.with_containers([stated.container_spec(name)]).with_spec({"initContainers": []})
+    only_etcd = stated.with_containers([etcd]).with_spec({"initContainers": []})
     remedy = Remedy.of("exempt etcd's pods from the policy that adds the hook").then_start_again()
     evidence = f"the runbook restarts the new pod, and admission gives container {name} a preStop hook that"
     return [
-        etcd.resumption.refuse_unless_removed(HOOK, f"{evidence} {effect}", remedy)
-        for hook in await hooks_of(tools.cluster, observed, only_etcd, etcd.survivor_pods)
+        resumption.refuse_unless_removed(HOOK, f"{evidence} {effect}", remedy)
+        for hook in await hooks_of(tools.cluster, observed, only_etcd, survivors)
         if (effect := why_hook_may_remove(*hook))
     ]
 

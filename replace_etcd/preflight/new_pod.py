@@ -96,7 +96,9 @@ async def examine_new_pod(
         )
         checks.append(check_admission(answer, replica, resumption))
         if _restarts_new_pod(procedure, etcd, site):
-            checks += await try_admitted_hook(tools, etcd, admitted)
+            checks += await try_admitted_hook(
+                tools, manifest.objects, admitted, etcd.survivor_pods, resumption
+            )
         checks += await _examine_memory(tools, procedure, etcd, planned, admitted)
         checks += check_scheduler(manifest, procedure, planned, resumption)
         if site.node.is_ready and site.around.sees_nodes and not placement.places:

@@ -15,9 +15,9 @@ OF_EVERY_RUN = (
     "activities",
 )
 VENDORS_WORDS = re.compile(r"user cluster|admin cluster|kubeception", re.IGNORECASE)
-ONLY_ON_GKE = {"drain.py", "known_shapes.py", "namespace.py", "objects.py", "user_cluster.py"}
+ONLY_ON_GKE = {"admin_cluster.py", "known_shapes.py", "namespace.py", "old_pod.py"}
 WORKER = re.compile(r"\bworker")
-ONLY_WITH_A_SHARED_WORKER = {"closed_namespace.py", "doctor.py", "drain.py", "choice.py", "snapshot_copy.py"}
+ONLY_WITH_A_SHARED_WORKER = {"admin_cluster.py", "doctor.py", "drain.py", "old_pod.py", "survivors.py"}
 FILE_OF_OURS = re.compile(r"\b(docs|deploy)/")
 
 
