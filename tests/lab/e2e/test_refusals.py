@@ -45,6 +45,7 @@ EXPECTED = {
     ),
     *("version", "authentication", "hashkv", "snapshot", "volume", "no other pod on the volume"),
     "old history",
+    "procedure",
     *(
         "certificates Secret",
         "no cordon",
