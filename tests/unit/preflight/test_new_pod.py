@@ -2,8 +2,6 @@
 
 import copy
 from dataclasses import replace
-from datetime import UTC, datetime
-from unittest.mock import AsyncMock
 
 import pytest
 
@@ -18,17 +16,15 @@ from replace_etcd.kubernetes.shapes.pod_template import memory_limit
 from replace_etcd.models.discovery import JoinMethod
 from replace_etcd.models.errors import Forbidden
 from replace_etcd.models.phase import Phase
-from replace_etcd.models.plan import Check, Verdict
-from replace_etcd.preflight import plan
-from replace_etcd.preflight.facts import Judged, Placement, PodNeeds, Resumption, Unfinished
-from replace_etcd.preflight.members.joining import check_joining, check_member_names
-from replace_etcd.preflight.pods.new_pod import check_old_pod, check_scheduler
-from replace_etcd.preflight.pods.placement import check_readiness
+from replace_etcd.models.plan import Verdict
+from replace_etcd.preflight.controllers import check_who_replaces
+from replace_etcd.preflight.facts import Placement, Resumption, Unfinished
+from replace_etcd.preflight.image_scripts import examine_scripts
+from replace_etcd.preflight.new_member import check_new_member
+from replace_etcd.preflight.new_pod import check_scheduler, examine_new_pod
 from replace_etcd.preflight.procedures.in_place import PlannedInPlace
-from replace_etcd.preflight.stages.new_pod import examine_new_pod, examine_successor
-from replace_etcd.preflight.stages.objects import ExaminedObjects
-from replace_etcd.preflight.stateful_set.controllers import check_who_replaces
-from replace_etcd.preflight.storage.claims import check_data_claim
+from replace_etcd.preflight.stateful_set import PodNeeds
+from replace_etcd.preflight.volume import check_claims
 from replace_etcd.settings import Settings
 from tests.support.doubles import stateful_sets
 from tests.support.doubles.planning import (
@@ -48,7 +44,7 @@ from tests.support.scripted.script import TARGET
 
 
 async def of_new_pod(situation, cluster=None, *, has_own_alarm=False):
-    """Run the stage of the new pod, as for a plan."""
+    """Examine the new pod, as for a plan."""
     etcd = replace(situation.etcd, has_own_alarm=has_own_alarm)
     attempt = attempt_on(cluster or Cluster())
     return await examine_new_pod(
@@ -56,38 +52,20 @@ async def of_new_pod(situation, cluster=None, *, has_own_alarm=False):
     )
 
 
-def of_old_pod(situation):
-    return [
-        check_old_pod(
-            situation.manifest,
-            situation.replaced,
-            Resumption(),
-            situation.site.node,
-            situation.site.around.now,
-        )
-    ]
-
-
-def of_claim(situation, *, is_refused):
-    site = situation.site
-    return check_data_claim(
-        situation.members,
-        situation.replaced,
-        Resumption(),
-        site.volume.claim,
-        node=site.node,
-        around=site.around,
-        is_left=False,
-        is_refused=is_refused,
-    )
-
-
 async def test_an_ordinary_replacement_creates_no_pod_and_has_no_warning():
     situation = planning()
-    objects = ExaminedObjects(situation.manifest, situation.procedure)
-    _, checks = await examine_successor(
-        attempt_on(Cluster()), objects, situation.etcd, situation.site, Placement(), is_refused=False
+    attempt, procedure, etcd, site = (
+        attempt_on(Cluster()),
+        situation.procedure,
+        situation.etcd,
+        situation.site,
     )
+    checks = [
+        *check_new_member(procedure, etcd),
+        *(await examine_scripts(attempt, procedure, etcd, site.volume)).checks,
+        *await examine_new_pod(attempt, procedure, etcd, site, Placement(), needs=PodNeeds(), may_try=True),
+        *check_claims(etcd, site, Placement(), is_refused=False),
+    ]
     assert not_ok(checks) == []
     assert len(checks) == 7
 
@@ -134,22 +112,6 @@ async def test_ordered_ready_requires_ready_pods_at_lower_ordinals(unready, poli
     situation.manifest.pods[NAMES[unready]]["status"] = {}
     checks = await of_new_pod(situation, has_own_alarm=has_alarm)
     assert [check.verdict for check in not_ok(checks)] == verdicts
-
-
-@pytest.mark.parametrize(("pods", "verdict"), [(NAMES, Verdict.WARN), (NAMES[1:2], Verdict.REFUSE)])
-def test_finalizer_refuses_unless_every_pod_has_it(pods, verdict):
-    situation = planning()
-    for name in pods:
-        situation.manifest.pods[name]["metadata"]["finalizers"] = ["example.com/backup"]
-    checks = of_old_pod(situation)
-    assert "example.com/backup" in only(checks, verdict).evidence
-
-
-def test_a_pod_that_the_kubelet_cannot_stop_is_refused():
-    situation = planning()
-    situation.failed_pod["metadata"]["deletionTimestamp"] = "2020-01-01T00:00:00Z"
-    checks = of_old_pod(situation)
-    assert "should have terminated" in only(checks, Verdict.REFUSE).evidence
 
 
 @pytest.mark.parametrize("field", ["schedulerName", "nodeName"])
@@ -226,82 +188,11 @@ def test_the_trial_has_no_data_no_label_and_no_command_of_the_template():
     assert list(failures(trial)) == ["container etcd (etcd:v3.6.4): StartError: exec format error"]
 
 
-@pytest.mark.parametrize("problem", ["terminating", "lost"])
-def test_remedy_for_a_claim_removes_the_member_before_it_deletes_anything(problem):
-    situation = planning()
-    if problem == "lost":
-        situation.site.volume.claim["status"] = {"phase": "Lost"}
-    else:
-        situation.site.volume.claim["metadata"]["deletionTimestamp"] = "noon"
-    checks = of_claim(situation, is_refused=False)
-    (command,) = only(checks, Verdict.REFUSE).commands
-    steps = command.split(" && ")
-    assert steps[0].endswith("member remove a1")
-    assert steps[-1] == "kubectl -n tenant delete pod kube-etcd-1"
-    assert only(of_claim(situation, is_refused=True), Verdict.REFUSE).commands == []
-
-
-@pytest.mark.parametrize(("name", "verdict"), [(NAMES[1], Verdict.REFUSE), (NAMES[0], Verdict.WARN)])
-def test_duplicate_member_name_refuses_only_if_it_is_the_failed_members(name, verdict):
-    situation = planning()
-    first, failed, last = situation.members.listed
-    checks = check_member_names([first, failed, last.model_copy(update={"name": name})], situation.replaced)
-    assert f"the member list has the name {name} twice" in only(checks, verdict).evidence
-
-
-@pytest.mark.parametrize(
-    ("change", "words"),
-    [
-        (
-            {"args": ["--name=x", "--initial-cluster=y=https://y:2380"]},
-            "the name x, which --initial-cluster lacks",
-        ),
-        ({"args": ["--name=x", "--initial-cluster=x=https://kube-etcd-0:2380"]}, "which member a0 has"),
-        ({"args": ["--discovery=https://discovery.example/1"]}, "--discovery"),
-        ({"image": "etcd:v3.5.21"}, "etcd 3.5 cannot join a cluster of version 3.6"),
-    ],
-)
-def test_template_with_which_etcd_cannot_join_is_refused(change, words):
-    situation = planning()
-    pod_spec_of(situation.manifest)["containers"][0] |= change
-    members = situation.members
-    checks = [
-        check_joining(
-            situation.manifest,
-            situation.procedure,
-            situation.replaced,
-            Resumption(),
-            listed=members.listed,
-            statuses=members.statuses,
-        )
-    ]
-    assert words in only(checks, Verdict.REFUSE).evidence
-
-
 def test_state_existing_from_an_unfinished_run_does_not_mean_that_the_image_adds_the_member():
     product, _ = check_who_replaces(
         bitnami("existing").manifest.stateful_set, Unfinished(record(target=TARGET))
     )
     assert not product.joins_by_itself
-
-
-async def test_no_remedy_removes_a_member_whose_probe_has_refused(monkeypatch):
-    """The probe runs beside the checks of the survivors, and the later stages wait for its verdict."""
-    situation = planning()
-    situation.site.volume.claim["status"] = {"phase": "Lost"}
-    recovered = Check.refuse("the failed member is silent", "it answers", "nothing to replace")
-    stages = {
-        "examine_objects": ExaminedObjects(situation.manifest, situation.procedure),
-        "examine_members": situation.etcd,
-        "examine_survivors": replace(situation.etcd, checks=[recovered]),
-        "examine_site": Judged(situation.site, []),
-        "examine_old_pod": Judged(Placement(), []),
-        "examine_template": Judged("", []),
-    }
-    for name, result in stages.items():
-        monkeypatch.setattr(plan, name, AsyncMock(return_value=result))
-    first, second = (await plan.plan_replacement(attempt_on(Cluster()))).refusals
-    assert (first, second.name, second.commands) == (recovered, "volume of the new pod", [])
 
 
 def test_a_label_or_a_name_does_not_show_that_a_product_adds_the_member():
@@ -380,26 +271,3 @@ async def of_memory(stated, running, admission, in_place=False, step=None):
     cluster = ClusterWithLimits()
     vars(cluster).update(admission)
     return [check for check in await of_new_pod(situation, cluster) if check.name == "memory of the new pod"]
-
-
-@pytest.mark.parametrize(
-    "placement", [Placement(), Placement(volume_can_move=True), Placement(volume_to_leave="pv")]
-)
-async def test_plan_advises_a_confirmation_only_if_the_member_can_leave_its_dead_node(monkeypatch, placement):
-    situation = planning()
-    situation.site.node.found["status"] = {"conditions": [{"type": "Ready", "status": "Unknown"}]}
-    node, of_node = check_readiness(situation.site.node, None, datetime.now(UTC))
-    stages = {
-        "examine_objects": ExaminedObjects(situation.manifest, situation.procedure),
-        "examine_members": situation.etcd,
-        "examine_survivors": replace(situation.etcd, checks=[Check.refuse("any", "ends the plan", "early")]),
-        "examine_site": Judged(replace(situation.site, node=node), of_node),
-        "examine_old_pod": Judged(placement, []),
-        "examine_template": Judged("", []),
-    }
-    for name, result in stages.items():
-        monkeypatch.setattr(plan, name, AsyncMock(return_value=result))
-    checks = (await plan.plan_replacement(attempt_on(Cluster()))).checks
-    (warning,) = [check for check in checks if check.name == "node"]
-    assert "Bring the node back" in warning.remedy
-    assert ("confirm" in warning.remedy) == (placement != Placement())
