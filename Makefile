@@ -17,7 +17,7 @@ unexport PYTHONDONTWRITEBYTECODE
 # Programs from conda-forge go into the user's cache. Set-up goes on without one that cannot be fetched, and does not
 # ask an unreachable channel again for an hour; `make programs` asks at once, and fails unless it gets them all.
 # The older releases of Kubernetes are fetched only for the tests that run them.
-FETCH := $(BIN)/python -m replace_etcd.programs fetch
+FETCH := $(BIN)/python -m replace_etcd.runtime.programs fetch
 
 setup: optional-programs
 	@$(MAKE) --silent $(VENV)/.compiled
@@ -202,7 +202,7 @@ chart:
 	cd deploy/helm && find kubernetes -type f -exec cp ../{} {} \;
 
 lock-programs: $(VENV)/.ready
-	$(BIN)/python -m replace_etcd.programs lock
+	$(BIN)/python -m replace_etcd.runtime.programs lock
 
 clean:
 	rm -rf $(VENV) .docs site dist .mutation .pytest_cache .mypy_cache .ruff_cache .hypothesis .import_linter_cache

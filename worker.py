@@ -18,72 +18,68 @@ from temporalio.client import Client
 from temporalio.service import RPCError
 from temporalio.worker import Interceptor, PollerBehaviorAutoscaling, UnsandboxedWorkflowRunner, Worker
 
-from activities.audit_log import AuditActivities
-from activities.data_directory import DataDirectoryActivities, OldDataActivities
-from activities.dead_node import DeadNodeActivities, VolumeClaimActivities
-from activities.discovery import DiscoveryActivities
-from activities.doctor import DoctorActivities
-from activities.drill import DrillActivities
-from activities.etcd_health import SurveyActivities
-from activities.etcd_members import EtcdMemberActivities
-from activities.in_place import InPlaceActivities
-from activities.janitor import JanitorActivities
-from activities.learner_pod import LearnerPodActivities
-from activities.new_volume import NewVolumeActivities
-from activities.node import NodeActivities
-from activities.notifications import NotificationActivities
-from activities.pod_disruption_budget import PodDisruptionBudgetActivities
-from activities.preflight import PreflightActivities
-from activities.record import RecordActivities, RecoveryRecordActivities
-from activities.recovery_cluster import (
-    RecoveryMemberActivities,
-    RecoveryVerificationActivities,
-)
-from activities.recovery_data import RecoveryDataActivities, RecoverySourceActivities
-from activities.recovery_departed import RecoveryDepartedActivities, RecoveryLearnerActivities
-from activities.recovery_held_back import RecoveryHeldBackActivities
-from activities.recovery_password import RecoveryPasswordActivities, RecoveryPasswordPlanActivities
-from activities.recovery_peer_urls import RecoveryPeerUrlActivities
-from activities.recovery_plan import (
+from activities.engine.audit_log import AuditActivities
+from activities.engine.janitor import JanitorActivities
+from activities.engine.notifications import NotificationActivities
+from activities.engine.record import RecordActivities, RecoveryRecordActivities
+from activities.engine.runs import ReplacementRunActivities, RunActivities
+from activities.inspections.doctor import DoctorActivities
+from activities.inspections.etcd_clusters import DiscoveryActivities, SurveyActivities
+from activities.recovery.cluster import RecoveryMemberActivities, RecoveryVerificationActivities
+from activities.recovery.data import RecoveryDataActivities, RecoverySourceActivities
+from activities.recovery.departed import RecoveryDepartedActivities, RecoveryLearnerActivities
+from activities.recovery.held_back import RecoveryHeldBackActivities
+from activities.recovery.password import RecoveryPasswordActivities, RecoveryPasswordPlanActivities
+from activities.recovery.peer_urls import RecoveryPeerUrlActivities
+from activities.recovery.planning import (
     RecoveryConfirmationActivities,
     RecoveryPlanActivities,
     RepairPlanActivities,
 )
-from activities.recovery_workloads import RecoveryWorkloadActivities
-from activities.repair_restarts import RepairRestartActivities
-from activities.repair_space import RepairSpaceActivities
-from activities.repair_template import RepairTemplateActivities
-from activities.replica_pod import ReplicaPodActivities
-from activities.restart import RestartActivities
-from activities.runs import ReplacementRunActivities, RunActivities
-from activities.snapshot import SnapshotActivities
-from activities.stateful_set import HoldActivities, StatefulSetActivities
-from activities.utility_pod import UtilityPodActivities
-from activities.verification import VerificationActivities
-from activities.whole_etcd import WholeEtcdActivities
+from activities.recovery.repair_restarts import RepairRestartActivities
+from activities.recovery.repair_space import RepairSpaceActivities
+from activities.recovery.repair_template import RepairTemplateActivities
+from activities.recovery.workloads import RecoveryWorkloadActivities
+from activities.replacement.data_directory import DataDirectoryActivities, OldDataActivities
+from activities.replacement.dead_node import DeadNodeActivities, VolumeClaimActivities
+from activities.replacement.drill import DrillActivities
+from activities.replacement.etcd_members import EtcdMemberActivities
+from activities.replacement.in_place import InPlaceActivities
+from activities.replacement.learner_pod import LearnerPodActivities
+from activities.replacement.new_volume import NewVolumeActivities
+from activities.replacement.node import NodeActivities
+from activities.replacement.pod_disruption_budget import PodDisruptionBudgetActivities
+from activities.replacement.preflight import PreflightActivities
+from activities.replacement.replica_pod import ReplicaPodActivities
+from activities.replacement.restart import RestartActivities
+from activities.replacement.snapshot import SnapshotActivities
+from activities.replacement.stateful_set import HoldActivities, StatefulSetActivities
+from activities.replacement.utility_pod import UtilityPodActivities
+from activities.replacement.verification import VerificationActivities
+from activities.replacement.whole_etcd import WholeEtcdActivities
 from replace_etcd.audit.acting_user import ActingUser
 from replace_etcd.audit.keeper import AuditKeeper
 from replace_etcd.audit.receivers import Receivers
-from replace_etcd.installation import unknown_variables
+from replace_etcd.etcd.snapshot import retention
 from replace_etcd.kubernetes.client import admin_cluster
 from replace_etcd.kubernetes.cluster import AdminCluster
 from replace_etcd.models.errors import ReplacementError
 from replace_etcd.models.invalid import invalid_setting
-from replace_etcd.monitoring.collector import collecting
-from replace_etcd.monitoring.gauges import serve_metrics
+from replace_etcd.runs.step import options_of
+from replace_etcd.runs.step_errors import StepErrors
+from replace_etcd.runs.toolbox import TemporalIdentity, Toolbox
 from replace_etcd.runtime import logs
 from replace_etcd.runtime.gather import first_of
 from replace_etcd.runtime.process import YOUNG_OBJECTS, run_and_exit
 from replace_etcd.runtime.token_bucket import TokenBucket
-from replace_etcd.runtime.worker_probe import WorkerProbe
 from replace_etcd.settings import Settings
-from replace_etcd.snapshot import retention
-from replace_etcd.steps.step import options_of
-from replace_etcd.steps.step_errors import StepErrors
-from replace_etcd.steps.toolbox import TemporalIdentity, Toolbox
-from replace_etcd.temporal import access_control, replacements, service, upkeep
+from replace_etcd.shared_worker import unknown_variables, upkeep
+from replace_etcd.shared_worker.monitoring.collector import collecting
+from replace_etcd.shared_worker.monitoring.gauges import serve_metrics
+from replace_etcd.shared_worker.monitoring.probe import WorkerProbe
+from replace_etcd.temporal import access_control, replacements, service
+from replace_etcd.temporal.names import waits_of
 from replace_etcd.temporal.other_formats import IDENTITY_SUFFIX, OtherFormats
-from replace_etcd.temporal.task_queues import waits_of
 from replace_etcd.version import __version__
 from workflows.drill_etcd import DrillEtcd
 from workflows.engine.delivery import DeliverAudit
@@ -478,7 +474,7 @@ def _traces(settings: Settings) -> AbstractContextManager[Sequence[Interceptor]]
     if not settings.traces:
         return nullcontext(())
     try:
-        from replace_etcd.monitoring.traces import sending_traces  # noqa: PLC0415 - its packages are an extra
+        from replace_etcd.shared_worker.monitoring.traces import sending_traces  # noqa: PLC0415 - its packages are an extra
     except ImportError as error:
         raise ReplacementError(
             f"REPLACE_ETCD_TRACES needs {error.name}: install replace-etcd again, with the extra traces"

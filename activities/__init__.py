@@ -1,7 +1,7 @@
 """The Temporal activities, in one file for each kind of object that they act on. No file imports another.
 
 Every step that changes the cluster observes, acts if needed, and observes again, so it is safe to retry. It makes its
-changes inside `fenced`, so that a stale attempt changes nothing (replace_etcd/record/fence.py). With `defer=True`, an
+changes inside `fenced`, so that a stale attempt changes nothing (replace_etcd/kubernetes/record/fence.py). With `defer=True`, an
 attempt may postpone its write to the record until its first change.
 
 A replacement (workflows/replacement/), by either procedure. The numbers are the steps of the vendor's runbook.
@@ -49,7 +49,7 @@ Around the runs:
 from replace_etcd.etcd.survivors import Survivors
 from replace_etcd.etcd.template import StatefulSetTemplate
 from replace_etcd.recovery import for_recovery
-from replace_etcd.steps.toolbox import Toolbox
+from replace_etcd.runs.toolbox import Toolbox
 
 
 class Activities:

@@ -15,7 +15,7 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Literal
 
-from replace_etcd.programs import Program, ProgramUnavailable, cache_folder, installed, locked
+from replace_etcd.runtime.programs import Program, ProgramUnavailable, cache_folder, installed, locked
 
 DISTRIBUTED_ETCD = (3, 5, 1)
 NODE_PROGRAMS = ("kubelet", "kube-proxy")
@@ -24,7 +24,7 @@ WHERE_TO_GET_THEM = (
     "take all of one release from https://dl.k8s.io/RELEASE/bin/linux/ARCH/NAME (envtest's own archives leave out the"
     " controller manager and the scheduler)"
 )
-FETCH = f"{sys.executable} -m replace_etcd.programs fetch --retry"
+FETCH = f"{sys.executable} -m replace_etcd.runtime.programs fetch --retry"
 SBIN = ("/usr/local/sbin", "/usr/sbin", "/sbin")
 DEFAULT_PATH = "/usr/local/bin:/usr/bin:/bin"
 

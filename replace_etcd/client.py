@@ -23,7 +23,7 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.result import Outcome, Progress, ReplacementResult
     from replace_etcd.runtime.waiting import waiting_for
     from replace_etcd.stored import read
-    from replace_etcd.temporal.admin_clusters import prefix_of
+    from replace_etcd.temporal.names import prefix_of
     from replace_etcd.temporal.replacements import (
         Ending,
         Handle,

@@ -24,9 +24,9 @@ from replace_etcd.api.settings import ApiSettings
 from replace_etcd.cli import invocation
 from replace_etcd.cli.app import EXIT_CODES, SECTIONS, app
 from replace_etcd.cli.common_options import CLUSTER_PANEL, TEMPORAL_PANEL
-from replace_etcd.installation.unknown_variables import PREFIX, READ_DIRECTLY
-from replace_etcd.runtime.text_file import HISTORY_LIMIT, KUBECONFIG_LIMIT, MIB, USUAL_LIMIT
+from replace_etcd.runtime.files import HISTORY_LIMIT, KUBECONFIG_LIMIT, MIB, USUAL_LIMIT
 from replace_etcd.settings import Settings
+from replace_etcd.shared_worker.unknown_variables import PREFIX, READ_DIRECTLY
 
 FOLDER = Path(__file__).parent.parent / "docs" / "reference"
 NOTICE = "<!-- Generated from the code by `make reference`. Change the code, and not this page. -->"

@@ -20,7 +20,7 @@ import pytest
 from xdist.scheduler import LoadScopeScheduling
 
 from lab.binaries import fallbacks
-from replace_etcd.programs import Program, ProgramUnavailable, installed
+from replace_etcd.runtime.programs import Program, ProgramUnavailable, installed
 from tests.support.audit import postgres
 from tests.support.audit.own_audit import AUDIT
 from tests.support.backends import kept_lab

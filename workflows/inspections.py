@@ -13,9 +13,8 @@ from workflows.engine.answers import accept
 from workflows.engine.format import state_format
 
 with workflow.unsafe.imports_passed_through():
-    from activities.discovery import DiscoveryActivities
-    from activities.doctor import DoctorActivities
-    from activities.etcd_health import SurveyActivities
+    from activities.inspections.doctor import DoctorActivities
+    from activities.inspections.etcd_clusters import DiscoveryActivities, SurveyActivities
     from replace_etcd.models import discovery, doctor, survey
     from replace_etcd.models.discovery import Discovery, DiscoveryRequest
     from replace_etcd.models.doctor import DoctorReport, DoctorRequest

@@ -17,23 +17,25 @@ from workflows.engine.answers import accept
 from workflows.engine.errors import StepFailed, Stopped
 from workflows.engine.format import state_format
 from workflows.engine.run import RunWorkflow
-from workflows.recovery.confirmation import confirm_plan
 from workflows.recovery.holds import hold_again
 from workflows.recovery.procedures import Definition, procedure_of
-from workflows.recovery.rollback import roll_back, roll_back_and_end, take_up
+from workflows.recovery.rollback import has_made_changes, roll_back, roll_back_and_end, take_up
 from workflows.recovery.run import LEFT_SWITCHED, Ended, Run
 
 with workflow.unsafe.imports_passed_through():
-    from activities.record import RecoveryRecordActivities as Record
-    from activities.recovery_plan import RecoveryPlanActivities as Planning
+    from activities.engine.record import RecoveryRecordActivities as Record
+    from activities.recovery.planning import RecoveryConfirmationActivities as Confirmation
+    from activities.recovery.planning import RecoveryPlanActivities as Planning
     from replace_etcd.models import Input, changed, kinds
     from replace_etcd.models.audit import EventKind
-    from replace_etcd.models.ending import Refusal
+    from replace_etcd.models.ending import CHANGED_SINCE_APPROVAL, Refusal
+    from replace_etcd.models.failure import Failure
     from replace_etcd.models.phase import IRREVERSIBLE, Phase
     from replace_etcd.models.recovery import RecoveryApproval, RecoveryRequest
     from replace_etcd.models.reset import ResetExamined
     from replace_etcd.models.result import Outcome, ReplacementResult
     from replace_etcd.recovery.approval import differences
+    from replace_etcd.runs.situations import failure_of_checks
 
 
 @workflow.defn(name=kinds.RECOVERY.workflow_type)
@@ -179,3 +181,38 @@ class RecoverEtcd(RunWorkflow):
             if answer.confirm.strip() not in (wanted, f"{self._run.target.user_cluster}/{wanted}"):
                 does = "may lose writes" if self._run.target.procedure.touches_data else "changes the members"
                 raise ApplicationError(f"a recovery {does}: to approve it, set confirm to {wanted}")
+
+
+# Confirms the approved plan of a recovery. The engine calls this after each wait for a person.
+#
+# An approval may be hours old. So one step plans again, without reading the volumes, and compares the result with the
+# approved target as it was before the volumes were read (`unexamined`).
+
+
+async def confirm_plan(run: Run) -> None:
+    """End the run if the cause that it was to cure is gone, or if the plan would now do something else.
+
+    Past the switch, the best outcome is to finish, so no plan is compared.
+    """
+    if not run.questions.approved or run.is_switched or not run.steps.can_roll_back:
+        return
+    has_begun = has_made_changes(run)
+    confirmed = await run.step(
+        Confirmation.confirm_recovery_plan,
+        pods=run.target.member_pods,
+        request=run.request,
+        unexamined=run.unexamined,
+        cure=run.plan.diagnosis.cure if run.plan.diagnosis else None,
+        impacts=sorted(procedure_of(run.target).impacts(run.target)),
+        resume=run.plan.resume,
+        has_begun=has_begun,
+    )
+    if confirmed.refusals:
+        why = Failure.of(CHANGED_SINCE_APPROVAL, failure_of_checks(confirmed.refusals))
+        if has_begun:
+            # "Moved" is the error type of a failed precondition. The run rolls back, and reports that it has.
+            raise StepFailed(Confirmation.confirm_recovery_plan.__name__, "Moved", why)
+        raise Ended(Outcome.REFUSED, why)
+    if not has_begun:
+        # The members that serve right before the first change. A rollback is judged against them.
+        run.target = changed(run.target, served=confirmed.served)

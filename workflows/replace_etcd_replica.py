@@ -23,7 +23,7 @@ from workflows.replacement.run import Run
 from workflows.replacement.watchdogs import watchdogs
 
 with workflow.unsafe.imports_passed_through():
-    from activities.record import RecordActivities as Record
+    from activities.engine.record import RecordActivities as Record
     from replace_etcd.models import kinds
     from replace_etcd.models.failed_replicas import ApprovedPlan
     from replace_etcd.models.failure import Failure

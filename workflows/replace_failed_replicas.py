@@ -42,7 +42,6 @@ with workflow.unsafe.imports_passed_through():
         in_words,
         worst_outcome,
     )
-    from replace_etcd.models.fleet_size import fitted
     from replace_etcd.models.in_words import counted
     from replace_etcd.models.overview import changes_of_replicas, findings_of_replicas
     from replace_etcd.models.phase import Phase
@@ -53,6 +52,7 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.runs.situations import SURVEY, after
     from replace_etcd.runs.web_ui import in_cluster, page, rejection
     from replace_etcd.temporal.text_limits import show_page
+    from workflows.fleet.size import fitted
 
 PLANS_AT_ONCE = 10
 MAX_STEPS_IN_RESULT = 500

@@ -29,10 +29,10 @@ from workflows.replacement.procedures import PROCEDURES
 from workflows.replacement.steps import Steps as ReplacementSteps
 
 with workflow.unsafe.imports_passed_through():
-    from activities.etcd_members import EtcdMemberActivities as Members
-    from activities.janitor import JanitorActivities as Janitor
-    from activities.record import RecordActivities as Record
-    from activities.whole_etcd import WholeEtcdActivities as WholeEtcd
+    from activities.engine.janitor import JanitorActivities as Janitor
+    from activities.engine.record import RecordActivities as Record
+    from activities.replacement.etcd_members import EtcdMemberActivities as Members
+    from activities.replacement.whole_etcd import WholeEtcdActivities as WholeEtcd
     from replace_etcd.models import changed, kinds
     from replace_etcd.models.ending import Statement, reason_from
     from replace_etcd.models.failure import as_line
@@ -53,7 +53,7 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.result import Outcome
     from replace_etcd.models.steps import Fence, RemovalSettled, StepResult
     from replace_etcd.runs.web_ui import restored_details
-    from replace_etcd.temporal.admin_clusters import prefix_of
+    from replace_etcd.temporal.names import prefix_of
     from replace_etcd.temporal.search_attributes import (
         FAILED_REPLICA,
         OUTCOME,

@@ -176,7 +176,7 @@ def _check_plain_processes(options: DemoOptions, lack: NoNamespaces) -> None:
 async def _fetch_programs(options: DemoOptions) -> None:
     """The fetcher is a process, which Ctrl-C ends at once. A program that it cannot fetch has a fallback."""
     programs = ["temporal"] if options.lab.kubernetes == "simulated" else ["kubernetes", "temporal"]
-    command = [sys.executable, "-m", "replace_etcd.programs", "fetch", "--optional", *programs]
+    command = [sys.executable, "-m", "replace_etcd.runtime.programs", "fetch", "--optional", *programs]
     fetcher = await asyncio.create_subprocess_exec(*command)
     with waiting_for(f"the download of {' and '.join(programs)}"):
         await fetcher.wait()

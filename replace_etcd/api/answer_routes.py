@@ -15,7 +15,7 @@ from replace_etcd.api.problems import Problem, unavailable
 from replace_etcd.api.services import Services, temporal_errors
 from replace_etcd.audit import receipts
 from replace_etcd.client import AnswerRejected, answer_run
-from replace_etcd.models import BUILT_AT_ONCE, IfSet, Input, Message, shown_question
+from replace_etcd.models import BUILT_AT_ONCE, IfSet, Input, Message, answers
 from replace_etcd.models.answers import ARGUMENTS
 from replace_etcd.models.audit import KIND_OF_UPDATE, data_of
 from replace_etcd.models.channel import Channel
@@ -116,7 +116,7 @@ async def _send(
     timeout = timedelta(seconds=services.settings.answer_seconds)
     update_id = Channel.HTTP_API.new_update_id()
     if question:
-        update_id = shown_question.update_id(question, Channel.WEB_PAGE.new_update_id())
+        update_id = answers.update_id(question, Channel.WEB_PAGE.new_update_id())
     if found.is_running:
         await _leave_receipt(
             services, found, caller, update_id, receipts.digest_of(KIND_OF_UPDATE[update], data_of(argument))
@@ -126,7 +126,7 @@ async def _send(
             await answer_run(run, update, argument, within=timeout, update_id=update_id)
     except AnswerRejected as error:
         await _record_rejected(services, found, update, argument, str(error))
-        is_late = not error.is_running or str(error) == shown_question.HAS_CHANGED
+        is_late = not error.is_running or str(error) == answers.HAS_CHANGED
         why = f"{error}{_last_answer(found) if is_late else ''}"
         raise Problem(409, "not-taken", why, replacement=found.run_id) from None
     except TimeoutError as error:

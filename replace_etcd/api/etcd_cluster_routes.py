@@ -16,7 +16,7 @@ from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.survey import ID_PREFIX, Survey, SurveyRequest
 from replace_etcd.settings import AdminClusterName
 from replace_etcd.temporal import replacements
-from replace_etcd.temporal.admin_clusters import prefix_of
+from replace_etcd.temporal.names import prefix_of
 from replace_etcd.temporal.worker_queries import DefectOfWorker, NoAnswer, ask_worker
 
 MARGIN_SECONDS = 3.0

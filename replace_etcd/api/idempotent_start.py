@@ -25,8 +25,8 @@ from replace_etcd.models import kinds
 from replace_etcd.models.audit import STATED_NAME, AuditEvent, EventKind
 from replace_etcd.runtime.polling import polls
 from replace_etcd.temporal import replacements, stalls
-from replace_etcd.temporal.admin_clusters import prefix_of
 from replace_etcd.temporal.any_id import describe, literal
+from replace_etcd.temporal.names import prefix_of
 from replace_etcd.temporal.upgrades import audited_as
 
 MEMO = "request_key"

@@ -24,9 +24,8 @@ from replace_etcd.api.authentication import (
     is_page,
     unauthenticated,
 )
-from replace_etcd.api.metrics import Metrics
 from replace_etcd.api.problems import Problem, unavailable, unexpected
-from replace_etcd.api.services import Services
+from replace_etcd.api.services import Metrics, Services
 from replace_etcd.api.sessions import Sessions
 from replace_etcd.api.settings import ApiSettings
 from replace_etcd.api.site.render import problem_response

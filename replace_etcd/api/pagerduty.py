@@ -25,7 +25,7 @@ from replace_etcd.api.settings import ApiSettings
 from replace_etcd.api.tokens import Role, Token
 from replace_etcd.models import Message
 from replace_etcd.models.commands import ours
-from replace_etcd.runtime.text_file import read_text
+from replace_etcd.runtime.files import read_text
 
 SOURCE = "pagerduty"
 SIGNATURE = "x-pagerduty-signature"

@@ -6,6 +6,7 @@ from collections.abc import Awaitable
 
 import structlog
 from fastapi import APIRouter, Request, Response
+from temporalio.client import Client
 from temporalio.service import RPCError
 
 from replace_etcd.api.problems import documented
@@ -13,12 +14,15 @@ from replace_etcd.api.services import InjectedServices, Services
 from replace_etcd.audit.store import AuditUnavailable
 from replace_etcd.models import Message
 from replace_etcd.models.failure import Failure
-from replace_etcd.temporal import replacements
-from replace_etcd.temporal.unwritten_events import UNWRITTEN, has_unwritten_events
+from replace_etcd.temporal import any_id, replacements
 
 TIMEOUT_SECONDS = 3.0
 CACHE_SECONDS = 2.0
 OK = "ok"
+WORKFLOW_TYPE = "DeliverAudit"
+STEP = "append_audit_events"
+MOST = 10
+UNWRITTEN = "a worker cannot write the events of a run to the audit; `replace-etcd doctor` shows why"
 
 
 class Readiness(Message):
@@ -120,3 +124,18 @@ async def check_readiness(request: Request, response: Response) -> Readiness:
 async def get_metrics(services: InjectedServices) -> Response:
     """The metrics contain no names of namespaces, tokens or people."""
     return services.metrics.response()
+
+
+# Finds out from Temporal whether a worker fails to write to the audit, which no other process can test.
+
+
+async def has_unwritten_events(client: Client, task_queue: str) -> bool:
+    """Whether a run has ended and left events whose write still fails. The same workflow also delivers notices."""
+    queue = any_id.literal(task_queue)
+    query = f"WorkflowType = '{WORKFLOW_TYPE}' AND TaskQueue = {queue} AND ExecutionStatus = 'Running'"
+    async for run in client.list_workflows(query, limit=MOST):
+        described = await any_id.describe(client, run.id, run.run_id)
+        pending = described.raw_description.pending_activities if described else ()
+        if any(step.activity_type.name == STEP and step.HasField("last_failure") for step in pending):
+            return True
+    return False

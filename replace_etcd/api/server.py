@@ -12,16 +12,15 @@ import uvicorn
 
 from replace_etcd.api import app as application
 from replace_etcd.api import pagerduty
-from replace_etcd.api.metrics import Metrics
 from replace_etcd.api.middleware import ConnectionLimit
-from replace_etcd.api.services import Services
+from replace_etcd.api.services import Metrics, Services
 from replace_etcd.api.settings import ApiSettings
 from replace_etcd.api.tokens import TokenFile
 from replace_etcd.audit import schema
 from replace_etcd.audit.keeper import AuditKeeper
 from replace_etcd.models.cluster_identity import task_queue_of
 from replace_etcd.runtime import listening, logs
-from replace_etcd.runtime.text_file import check_size
+from replace_etcd.runtime.files import check_size
 from replace_etcd.settings import Settings
 from replace_etcd.temporal import service
 

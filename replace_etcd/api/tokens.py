@@ -18,7 +18,7 @@ from pathlib import Path
 
 import structlog
 
-from replace_etcd.runtime.text_file import NotText, read_bytes, read_text
+from replace_etcd.runtime.files import NotText, read_bytes, read_text
 
 PREFIX = "retcd_"  # lets scanners for leaked secrets recognise one
 NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._@-]{0,62}")

@@ -17,8 +17,8 @@ from replace_etcd.audit.views import ReplacementView
 from replace_etcd.models import changed
 from replace_etcd.models.audit import AuditEvent, EventKind
 from replace_etcd.models.result import Outcome
-from replace_etcd.temporal.admin_clusters import belongs_to_another_admin_cluster
 from replace_etcd.temporal.encryption import CannotDecrypt
+from replace_etcd.temporal.names import belongs_to_another_admin_cluster
 from replace_etcd.temporal.runs import ReplacementRuns, UnrecordedEnd
 from replace_etcd.temporal.upgrades import why_interrupted
 

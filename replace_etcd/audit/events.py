@@ -1,21 +1,27 @@
-"""Appends audit events to the database with their hashes, and reads them back."""
+"""Appends audit events to the database with their hashes, and reads them back, whole or abridged."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from datetime import UTC, datetime
 from itertools import groupby
 from operator import attrgetter
+from typing import Any
 
 from pydantic_core import from_json
 from sqlalchemy import ColumnElement, Connection, func, insert, select
 
 from replace_etcd.audit import chain
-from replace_etcd.audit.abridgement import Abridgement
 from replace_etcd.audit.log import OF_THE_JANITOR
 from replace_etcd.audit.schema import events, heads, lock_appends
 from replace_etcd.models.audit import AuditEvent, EventKind
+from replace_etcd.models.step_words import STEP_WORDS
 from replace_etcd.stored import upgraded_event
 
 ADMIN_CLUSTER = "admin_cluster"
+Abridgement = Callable[[str, dict[str, Any]], dict[str, Any]]
+"""Takes the kind of an event and its data."""
+OF_A_STEP = ("name", "started_at", "finished_at", "attempts", "acted_as", "is_idle")
+"""The ends of the names, because an internal field has a prefix."""
+LISTS = ("checks", "members")
 
 
 def append(connection: Connection, batch: Sequence[AuditEvent]) -> int:
@@ -99,3 +105,27 @@ def text_of(moment: datetime) -> str:
     """Format a time as UTC text that sorts chronologically."""
     aware = moment if moment.tzinfo else moment.replace(tzinfo=UTC)
     return aware.astimezone(UTC).strftime("%Y-%m-%dT%H:%M:%S.%fZ")
+
+
+# Leaves out of a stored event what a run's summary, or its line of the list, does not read.
+#
+# Most of a run's bytes are the checks that have passed, and reading them as models would take most of an export's time.
+
+
+def for_list(_kind: str, data: dict[str, Any]) -> dict[str, Any]:
+    """Return the data of an event without the run's result and situation."""
+    return {key: value for key, value in data.items() if key not in ("result", "situation", "found")}
+
+
+def for_summary(kind: str, data: dict[str, Any]) -> dict[str, Any]:
+    """Return the data of an event without some of the fields that leave the summary as it is."""
+    match kind, data:
+        case EventKind.STEP, {"name": name} if name in STEP_WORDS and not (data.get("error") or "by" in data):
+            evidence = {key: value for key, value in data.get("evidence", {}).items() if key not in LISTS}
+            return {key: data[key] for key in data if key.endswith(OF_A_STEP)} | {"evidence": evidence}
+        case EventKind.PLANNED, {"plan": {"pins": dict(), "diagnosis": {"failed": [_, *_]}} as plan}:
+            # The checks are the evidence only if the diagnosis has none.
+            return data | {"plan": plan | {"checks": [], "actions": [], "members": []}}
+        case EventKind.ASKED, _:
+            return data | {"situation": None}
+    return data

@@ -1,4 +1,4 @@
-"""Stores which run each idempotency key of the API has started.
+"""Stores what all API processes share: the run that each idempotency key has started, and the browsers' sessions.
 
 A key is claimed before the start, so that only one of several API processes starts the run; the run id is stored after
 the start. If the process dies in between, another process may take over the claim after a minute, or immediately after
@@ -18,6 +18,7 @@ from replace_etcd.audit.schema import AuditDatabase, keys, lock_appends
 
 CLAIM_TIMEOUT = timedelta(seconds=60)
 GIVEN_UP = datetime.fromtimestamp(0, UTC)
+PREFIX = "session/"
 
 
 @dataclass(frozen=True)
@@ -117,3 +118,29 @@ def _claim(
         connection.execute(update(keys).where(keys.c.key == key).values(claimed_at=now.isoformat()))
         return replace(found, claimed_at=now, is_ours=True, taken_over=True)
     return found
+
+
+# Lists the sessions of the browsers that are signed in, so that a sign-out counts in every API process.
+#
+# A session is a row of the idempotency keys' table, which only the API may write.
+
+
+class ListedSessions(IdempotencyKeys):
+    """The sessions that have not ended, each by a hash of its cookie."""
+
+    def add_session(self, digest: str, token_name: str, began: datetime, *, expired_before: datetime) -> None:
+        """List a session, and delete the expired sessions."""
+        row = {"key": PREFIX + digest, "token_name": token_name, "claimed_at": began.isoformat()}
+        is_expired = keys.c.key.startswith(PREFIX) & (keys.c.claimed_at < expired_before.isoformat())
+        with self._write() as connection:
+            connection.execute(delete(keys).where(is_expired))
+            connection.execute(insert(keys).values(**row, request_digest="", workflow_id=""))
+
+    def has_session(self, digest: str) -> bool:
+        """Whether the session is listed."""
+        return self.recall(PREFIX + digest) is not None
+
+    def delete_session(self, digest: str) -> None:
+        """End a session."""
+        with self._write() as connection:
+            connection.execute(delete(keys).where(keys.c.key == PREFIX + digest))

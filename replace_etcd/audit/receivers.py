@@ -21,10 +21,9 @@ from replace_etcd.models import drill, kinds
 from replace_etcd.models.internal import without_internal_fields
 from replace_etcd.models.notice import DrillEvent, Notice, NoticeEvent, WaitReason, paragraphs, sentence
 from replace_etcd.models.result import Outcome
-from replace_etcd.runtime.sessions import create_session, proxy_for
-from replace_etcd.runtime.tls import client_context
+from replace_etcd.runtime.sessions import client_context, create_session, proxy_for
 from replace_etcd.settings import Settings
-from replace_etcd.temporal.admin_clusters import prefix_of, usual_id
+from replace_etcd.temporal.names import prefix_of, usual_id
 
 Headers = dict[str, str]
 SIGNATURE = "Replace-Etcd-Signature"

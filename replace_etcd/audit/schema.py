@@ -17,7 +17,7 @@ from sqlalchemy.engine import URL, make_url
 from sqlalchemy.exc import ArgumentError, DBAPIError, ProgrammingError, SQLAlchemyError
 
 from replace_etcd.models.audit import ANSWERS, EventKind
-from replace_etcd.runtime.private_files import PRIVATE_FILE, PRIVATE_FOLDER, close_to_others
+from replace_etcd.runtime.files import PRIVATE_FILE, PRIVATE_FOLDER, close_to_others
 
 POSTGRESQL = ("postgresql", "postgres")
 TIMEOUT_SECONDS = 5

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 
-from replace_etcd.audit.unprotected import CHANGED_NOTHING, without_budget, without_fault_tolerance
+from replace_etcd.audit.periods import CHANGED_NOTHING, without_budget, without_fault_tolerance
 from replace_etcd.audit.views import ReplacementDetails, StepView
 from replace_etcd.models.audit import EventKind
 

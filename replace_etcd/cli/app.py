@@ -4,21 +4,36 @@ The module of a command is imported only when that command is used. `replace-etc
 below, so it starts quickly: it does not import Temporal, SQLAlchemy or FastAPI.
 """
 
+import io
 import os
 import re
+import shlex
+import shutil
 import sys
-from collections.abc import Iterator, Mapping, Sequence
+import sysconfig
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import redirect_stdout, suppress
 from functools import partial
 from importlib import import_module
+from pathlib import Path
 from typing import Annotated, Any, NamedTuple
 
 import typer
 from typer.core import TyperCommand
 
-from replace_etcd.cli import invocation, kubectl_completion
+from replace_etcd.cli import invocation
 from replace_etcd.cli.render.help import App, PlainGroup, Row
 from replace_etcd.runtime.process import run_and_exit
 from replace_etcd.version import __version__
+
+PLUGIN, COMPLETER = "kubectl-replace_etcd", "kubectl_complete-replace_etcd"
+VARIABLE = "_KUBECTL_REPLACE_ETCD_COMPLETE"
+FILE_NAMES, NO_FILE_NAMES = ":0", ":4"
+"""The last line tells kubectl whether the shell may offer file names."""
+EXPLANATION = f"""\
+# kubectl 1.26 and newer completes this plugin with the program {COMPLETER} on your PATH.
+# Your shell needs only kubectl's own completion; see: kubectl completion --help"""
+"""It has only shell comments, because a shell's start-up file may run what `--show-completion` prints."""
 
 
 class Command(NamedTuple):
@@ -151,9 +166,9 @@ class _LazyGroup(PlainGroup):
 def _handle_completion_option(option: str) -> None:
     """Handle Typer's completion options for the plugin, because Typer would register a completion for `kubectl`."""
     if option == "--install-completion" and invocation.is_kubectl():
-        raise typer.Exit(0 if kubectl_completion.install() else 1)
+        raise typer.Exit(0 if install() else 1)
     if option == "--show-completion" and invocation.is_kubectl():
-        typer.echo(kubectl_completion.EXPLANATION)
+        typer.echo(EXPLANATION)
         raise typer.Exit
 
 
@@ -210,7 +225,7 @@ def main() -> None:
 
 def kubectl_main() -> None:
     """The entry point of the script `kubectl-replace_etcd`, which kubectl runs for `kubectl replace-etcd`."""
-    variable = kubectl_completion.VARIABLE
+    variable = VARIABLE
     if os.environ.get(variable, "").startswith("source_"):  # Typer's other way to print its script
         del os.environ[variable]
         sys.argv[1:] = ["--show-completion"]
@@ -220,4 +235,42 @@ def kubectl_main() -> None:
 def kubectl_complete_main() -> None:
     """The entry point of the script `kubectl_complete-replace_etcd`, which kubectl runs to complete a word."""
     program = partial(kubectl_app, prog_name=invocation.KUBECTL)
-    run_and_exit(partial(kubectl_completion.complete, program, sys.argv[1:]))
+    run_and_exit(partial(complete, program, sys.argv[1:]))
+
+
+# Shell completion of `kubectl replace-etcd`.
+#
+# A shell has one completion for `kubectl`, so a plugin must register none. kubectl 1.26 and newer runs the program
+# `kubectl_complete-PLUGIN` instead, with the words after the plugin's name, and reads one choice from each line:
+# https://github.com/kubernetes/kubernetes/blob/master/staging/src/k8s.io/kubectl/pkg/cmd/plugin/plugin_completion.go
+
+
+def complete(program: Callable[..., object], words: Sequence[str]) -> None:
+    """Print the choices for the last word. Typer finds them, as it would for bash."""
+    words = [PLUGIN, *(words or [""])]
+    os.environ.update(
+        {VARIABLE: "complete_bash", "COMP_WORDS": shlex.join(words), "COMP_CWORD": str(len(words) - 1)}
+    )
+    with redirect_stdout(io.StringIO()) as printed, suppress(SystemExit):
+        program(args=[], complete_var=VARIABLE)
+    choices = printed.getvalue().split()
+    typer.echo("\n".join([*choices, NO_FILE_NAMES if choices else FILE_NAMES]))
+
+
+def install() -> bool:
+    """Make sure that kubectl finds the completing program; return whether it does. It changes no shell's files."""
+    if not shutil.which(COMPLETER):  # only the plugin was linked into a directory of PATH
+        installed, plugin = Path(sysconfig.get_path("scripts"), COMPLETER), shutil.which(PLUGIN)
+        if plugin and installed.exists():
+            with suppress(OSError):  # reported below
+                Path(plugin).with_name(COMPLETER).symlink_to(installed)
+    if found := shutil.which(COMPLETER):
+        typer.echo(f"kubectl 1.26 and newer completes this plugin with {found}")
+        typer.echo("your shell needs only kubectl's own completion; see: kubectl completion --help")
+    else:
+        typer.echo(
+            f"replace-etcd: kubectl cannot complete this plugin, because {COMPLETER} is not on your PATH;"
+            f" it is installed beside {PLUGIN}: link it into a directory of your PATH",
+            err=True,
+        )
+    return found is not None

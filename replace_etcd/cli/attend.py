@@ -10,24 +10,24 @@ import time
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager, suppress
 from datetime import UTC, datetime, timedelta
-from typing import TYPE_CHECKING, NoReturn
+from typing import TYPE_CHECKING, NamedTuple, NoReturn
 
 from temporalio.client import Client, WorkflowExecutionDescription, WorkflowExecutionStatus
 
-from replace_etcd.cli import invocation, questions, terminal
+from replace_etcd.cli import invocation, terminal
 from replace_etcd.cli.exits import SIGNALS, CliError, Exit, print_message
 from replace_etcd.cli.follow import follow
-from replace_etcd.cli.questions import Answer
 from replace_etcd.cli.render.progress import Narrator, ProgressView
 from replace_etcd.cli.wording import Part, line_of, text_of
 from replace_etcd.client import AnswerRejected, answer_run
-from replace_etcd.models import kinds
+from replace_etcd.models import Input, kinds
 from replace_etcd.models.account import account_of_progress
 from replace_etcd.models.channel import Channel
+from replace_etcd.models.kinds import RunKind
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.phase_tables import Changes, Standing
 from replace_etcd.models.recovery import RecoveryApproval
-from replace_etcd.models.request import Approval, Choice, Resolution, SignedReason
+from replace_etcd.models.request import Approval, Choice, NodeDown, Resolution, SignedReason
 from replace_etcd.models.result import Progress, Step
 from replace_etcd.models.workflow_format import FORMAT
 from replace_etcd.runs import answers
@@ -36,8 +36,15 @@ from replace_etcd.runtime.gather import first_of
 from replace_etcd.temporal import any_id, other_formats, replacements, search_attributes
 
 if TYPE_CHECKING:
-    from replace_etcd.local.session import Session
+    from replace_etcd.cli.local.session import Session
 
+IN_THE_TERMINAL = "in the terminal"
+LATER = "later"
+WORDS = {"retry": "resolve retry", "abandon": "resolve abandon", "abort": "abort", "off": "confirm_node_down"}
+OUT_OF_SERVICE = (
+    "A network volume moves at once, instead of after six minutes, if the node is tainted as out of service.\n"
+    "Kubernetes then also force-deletes the node's other terminating pods. Taint the node?"
+)
 Run = WorkflowExecutionDescription
 ANSWER_TIMEOUT = timedelta(seconds=60)
 POLL_SECONDS = 0.5
@@ -47,6 +54,62 @@ ASLEEP_SECONDS = 20.0
 SETTLE_SECONDS = 3.0
 """How long a fleet gets to start its next child, before unanswered questions end the command."""
 NO_TERMINAL = "there is no terminal to ask in, and {} was not given"
+
+
+# Turns the open question of a run into a question in the terminal, and the reply into the run's update.
+
+
+class Answer(NamedTuple):
+    """A workflow update with its argument."""
+
+    update: str
+    argument: Input
+
+
+async def ask(kind: RunKind, progress: Progress, by: str) -> Answer | None:
+    """Ask the person; None if they leave the question for later."""
+    if progress.waiting_for == APPROVAL:
+        approval = await _ask_for_approval(kind, by)
+        return Answer(
+            "approve" if approval else "decline", approval or Approval(approver=by, comment=IN_THE_TERMINAL)
+        )
+    offered = {
+        word: kind.answers[choice].meaning for word, choice in WORDS.items() if choice in progress.choices
+    }
+    try:
+        word = await terminal.choose(offered | {LATER: "exit now; the same command asks again"})
+        if word == "off":
+            return await _ask_how_node_is_off(kind, by) or await ask(kind, progress, by)
+    except terminal.NoAnswer:
+        return None
+    if word == "abort":
+        return Answer("abort", SignedReason(by=by, reason=IN_THE_TERMINAL))
+    if word == LATER:
+        return None
+    return Answer("resolve", Resolution(choice=Choice(word), by=by, reason=IN_THE_TERMINAL))
+
+
+async def _ask_for_approval(kind: RunKind, by: str) -> Approval | None:
+    """Ask below the plan; None if the person declines."""
+    if not kind.approval_needs_name:
+        is_approved = await terminal.confirm(kind.approval_prompt)
+        return Approval(approver=by, comment=IN_THE_TERMINAL) if is_approved else None
+    try:
+        name = await terminal.ask(kind.approval_prompt)
+    except terminal.NoAnswer:
+        return None
+    return RecoveryApproval(approver=by, comment=IN_THE_TERMINAL, confirm=name) if name else None
+
+
+async def _ask_how_node_is_off(kind: RunKind, by: str) -> Answer | None:
+    reason = await terminal.ask("How do you know that the machine is off? (An empty line goes back.)")
+    if not reason:
+        return None
+    taint = kind.moves_volume and await terminal.confirm(OUT_OF_SERVICE)
+    return Answer("confirm_node_down", NodeDown(by=by, reason=reason, out_of_service=taint))
+
+
+# Attends a run in local mode: runs its worker, prints its progress, asks its questions, and handles Ctrl-C.
 
 
 async def open_run(client: Client, workflow_id: str) -> Run | None:
@@ -412,7 +475,7 @@ async def _ask(
                 return now
 
     with view.paused():
-        asking = questions.ask(kinds.of_type(run.workflow_type), asked, by)
+        asking = ask(kinds.of_type(run.workflow_type), asked, by)
         reply: Answer | Progress | None = await first_of(asking, answered_elsewhere())
     return reply
 

@@ -22,9 +22,9 @@ from replace_etcd.cli import completion, invocation
 from replace_etcd.cli.exits import CliError, print_message
 from replace_etcd.cli.invocation import KUBECONFIG_OPTIONS
 from replace_etcd.cli.options import Reach
-from replace_etcd.installation import unknown_variables
 from replace_etcd.models.durations import EXAMPLES, parse_duration
 from replace_etcd.runtime.waiting import waiting_for, working
+from replace_etcd.shared_worker import unknown_variables
 
 SERVERS = ("worker", "api")
 """These commands write their warnings into their logs, which may be JSON."""

@@ -18,8 +18,8 @@ from temporalio.service import RPCError, RPCStatusCode
 
 from replace_etcd.cli import invocation, same_cluster
 from replace_etcd.cli.exits import CliError, Exit, print_message
+from replace_etcd.cli.local import LocalError
 from replace_etcd.cli.wording import Part
-from replace_etcd.local import LocalError
 from replace_etcd.models import Message, janitor, kinds
 from replace_etcd.models.commands import OurCommand, ours
 from replace_etcd.models.discovery import DiscoveryRequest
@@ -45,7 +45,7 @@ from replace_etcd.temporal.encryption import CannotDecrypt
 from replace_etcd.temporal.sdk_errors import TRANSIENT_STATUSES, in_words
 
 if TYPE_CHECKING:
-    from replace_etcd.local.session import Session
+    from replace_etcd.cli.local.session import Session
 
 MAX_OUTAGE_SECONDS = 60.0
 MAX_STALL_SECONDS = 60.0

@@ -15,10 +15,10 @@ from rich.progress import BarColumn, DownloadColumn, Progress
 from replace_etcd.cli import invocation, terminal
 from replace_etcd.cli.console import new_console
 from replace_etcd.cli.exits import CliError, Exit, print_message
-from replace_etcd.local import LocalError
-from replace_etcd.local.server import version_of
-from replace_etcd.local.session import Session, cluster_and_state, local_settings, open_session
-from replace_etcd.programs import Program, ProgramUnavailable, fetch, installed, locked
+from replace_etcd.cli.local import LocalError
+from replace_etcd.cli.local.server import version_of
+from replace_etcd.cli.local.session import Session, cluster_and_state, local_settings, open_session
+from replace_etcd.runtime.programs import Program, ProgramUnavailable, fetch, installed, locked
 from replace_etcd.runtime.waiting import waiting_for
 from replace_etcd.settings import Settings
 

@@ -18,7 +18,7 @@ from replace_etcd.models.failed_replicas import FailedReplicasRequest
 from replace_etcd.models.invalid import requirement
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.runs.web_ui import invalid_input
-from replace_etcd.runtime.text_file import read_text
+from replace_etcd.runtime.files import read_text
 
 SINGLE_MEMBER_OPTIONS = {
     "user_cluster": "--user-cluster",

@@ -11,7 +11,7 @@ from temporalio.client import Client
 
 from replace_etcd.cli import invocation, terminal
 from replace_etcd.cli.exits import CliError, Exit, print_message
-from replace_etcd.local import LocalError
+from replace_etcd.cli.local import LocalError
 from replace_etcd.models.cluster_identity import ClusterIdentity
 from replace_etcd.models.discovery import Discovery, DiscoveryRequest
 from replace_etcd.temporal import replacements, worker_queries
@@ -65,7 +65,7 @@ async def _compare(
 ) -> None:
     if not applies():
         return
-    from replace_etcd.local.context import open_context  # noqa: PLC0415 - slow to import
+    from replace_etcd.cli.local.context import open_context  # noqa: PLC0415 - slow to import
 
     if not await replacements.wait_for_worker(client, task_queue):
         raise _NotCompared(f"no worker polls the task queue {task_queue}")

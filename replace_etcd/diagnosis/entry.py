@@ -10,13 +10,13 @@ from replace_etcd.diagnosis.evidence.etcd_messages import LoggedCause
 from replace_etcd.diagnosis.evidence.pod import Finding, Mark, failed_probe
 from replace_etcd.diagnosis.evidence.quoting import quoted
 from replace_etcd.diagnosis.evidence.readiness import stopped_sidecars
+from replace_etcd.diagnosis.observation.value import MemberEvidence, Observation
 from replace_etcd.etcd.etcdctl import belongs_to
 from replace_etcd.kubernetes.objects import Pod, StatefulSet
 from replace_etcd.kubernetes.shapes.data_directory import data_ends_with_pod
 from replace_etcd.models.etcd_diagnosis import Cause
 from replace_etcd.models.failure import Failure, as_line
 from replace_etcd.models.remedy import Remedy
-from replace_etcd.observation.value import MemberEvidence, Observation
 
 TOGETHER = timedelta(seconds=10)
 """Objects that the StatefulSet controller creates in one pass are at most this far apart."""

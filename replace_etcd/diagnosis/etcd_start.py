@@ -9,6 +9,7 @@ from collections.abc import Iterable, Iterator
 from itertools import chain
 from typing import NamedTuple
 
+from replace_etcd.diagnosis.observation.value import Observation
 from replace_etcd.kubernetes import kubectl_commands as kubectl
 from replace_etcd.kubernetes.cluster import Patch
 from replace_etcd.kubernetes.edits.patches import replaced, tested
@@ -19,7 +20,6 @@ from replace_etcd.kubernetes.shapes.pod_template import without_comments
 from replace_etcd.models.plan import Check
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.variants import Joining
-from replace_etcd.observation.value import Observation
 
 _OPTION = re.compile(r"(?<!\S)[\"']?--?([a-z][a-z0-9-]+)")
 _FORCE = re.compile(r"\s*(?<!\S)([\"']?)--?force-new-cluster(?![\w-])(?:=(\S+))?\1")

@@ -7,10 +7,10 @@ from functools import cached_property
 from replace_etcd.diagnosis.entry import Entry, findings_in
 from replace_etcd.diagnosis.evidence.case import Case
 from replace_etcd.diagnosis.evidence.pod import Finding, Mark
+from replace_etcd.diagnosis.observation.value import MemberEvidence, Observation
 from replace_etcd.models.etcd_diagnosis import Cure, Trait
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.repair import Repair
-from replace_etcd.observation.value import MemberEvidence, Observation
 
 RepairAndObstacle = tuple[Repair | None, Remedy | None]
 

@@ -34,20 +34,28 @@ from replace_etcd.diagnosis.causes.etcd_entry import EtcdEntry, Explains
 from replace_etcd.diagnosis.causes.table import incident_of
 from replace_etcd.diagnosis.evidence import unfinished_run as unfinished
 from replace_etcd.diagnosis.evidence.clues import clues_about, unless_quoted, what_has_changed
-from replace_etcd.diagnosis.evidence.doubts import doubts_about, suspicions_about, unexplained_slowness
 from replace_etcd.diagnosis.evidence.health import (
     about_data,
     about_others,
+    doubts_about,
     is_data_in_doubt,
+    suspicions_about,
+    unexplained_slowness,
     unlisted_pods,
     why_unasked,
 )
-from replace_etcd.diagnosis.evidence.lost_quorum import may_need_recovery, may_regain_quorum
-from replace_etcd.diagnosis.evidence.member_state import states_in, unasked, unknown_among
+from replace_etcd.diagnosis.evidence.member_state import (
+    may_need_recovery,
+    may_regain_quorum,
+    states_in,
+    unasked,
+    unknown_among,
+)
 from replace_etcd.diagnosis.evidence.password import LOGIN_IS_UNTRIED, may_reject_its_clients
 from replace_etcd.diagnosis.evidence.pod import Finding, Mark, seconds_running
 from replace_etcd.diagnosis.evidence.slowness import slow_members
 from replace_etcd.diagnosis.incident import ObservedIncident
+from replace_etcd.diagnosis.observation.value import MemberEvidence, Observation
 from replace_etcd.diagnosis.repair.never_formed import may_be_empty
 from replace_etcd.kubernetes.objects import Object, StatefulSet
 from replace_etcd.models.etcd_diagnosis import (
@@ -61,7 +69,6 @@ from replace_etcd.models.etcd_diagnosis import (
 )
 from replace_etcd.models.in_words import enumerated, number_in_words
 from replace_etcd.models.remedy import Remedy
-from replace_etcd.observation.value import MemberEvidence, Observation
 
 FORMING_SECONDS = 60.0
 """For this long after a member's start, its name may be missing from the DNS, so that the members find no leader."""

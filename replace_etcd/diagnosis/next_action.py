@@ -33,13 +33,15 @@ from replace_etcd.diagnosis.changes.memory import (
 )
 from replace_etcd.diagnosis.changes.safe_start import has_option, remedy_to_turn_off
 from replace_etcd.diagnosis.changes.template_proof import has_unproved_template
-from replace_etcd.diagnosis.evidence.doubts import has_slow_disk, unexplained_slowness
-from replace_etcd.diagnosis.evidence.empty_dir import why_to_decide
-from replace_etcd.diagnosis.evidence.health import is_only_sampled, why_unasked
-from replace_etcd.diagnosis.evidence.lost_quorum import may_regain_quorum
-from replace_etcd.diagnosis.evidence.member_state import states_in, unknown_among
+from replace_etcd.diagnosis.evidence.health import (
+    has_slow_disk,
+    is_only_sampled,
+    unexplained_slowness,
+    why_unasked,
+)
+from replace_etcd.diagnosis.evidence.member_state import may_regain_quorum, states_in, unknown_among
 from replace_etcd.diagnosis.evidence.password import untried_password
-from replace_etcd.diagnosis.evidence.pod_deletion import is_replaced_in_place
+from replace_etcd.diagnosis.evidence.pod_deletion import is_replaced_in_place, why_to_decide
 from replace_etcd.diagnosis.evidence.readiness import why_not_ready
 from replace_etcd.diagnosis.evidence.unfinished_run import (
     continuation,
@@ -48,8 +50,7 @@ from replace_etcd.diagnosis.evidence.unfinished_run import (
 )
 from replace_etcd.diagnosis.incident import ObservedIncident
 from replace_etcd.diagnosis.judge import diagnosis_of
-from replace_etcd.diagnosis.move import with_offer
-from replace_etcd.diagnosis.new_member import are_same_peers, why_release_cannot_join
+from replace_etcd.diagnosis.observation.value import NO_TEMPLATES, Observation
 from replace_etcd.diagnosis.recovery_checks import (
     check_rollout_before_addition,
     check_start_of_learners,
@@ -69,15 +70,15 @@ from replace_etcd.diagnosis.repair.membership import (
     remedy_to_remove,
     remedy_to_scale_back,
 )
-from replace_etcd.etcd.command_results import denial_in
-from replace_etcd.etcd.etcdctl import belongs_to
+from replace_etcd.diagnosis.replacement_offer import are_same_peers, why_release_cannot_join, with_offer
+from replace_etcd.etcd.etcdctl import belongs_to, denial_in
 from replace_etcd.etcd.health import CLOSE_RAFT_INDEXES, ClusterHealth
 from replace_etcd.kubernetes.kubectl_commands import kubectl
 from replace_etcd.kubernetes.objects import NotFound
+from replace_etcd.kubernetes.shapes.charts import VARIABLE as DISASTER_RECOVERY
+from replace_etcd.kubernetes.shapes.charts import may_be_on
 from replace_etcd.kubernetes.shapes.container_options import etcd_options
 from replace_etcd.kubernetes.shapes.data_directory import data_ends_with_pod, locate_data
-from replace_etcd.kubernetes.shapes.disaster_recovery import VARIABLE as DISASTER_RECOVERY
-from replace_etcd.kubernetes.shapes.disaster_recovery import may_be_on
 from replace_etcd.kubernetes.shapes.hosted_etcd import read_etcd
 from replace_etcd.kubernetes.shapes.known_shapes import accepts_learners, recognise
 from replace_etcd.models.commands import OurCommand, ours
@@ -97,7 +98,6 @@ from replace_etcd.models.large_database import remedy_to_compare_in_full
 from replace_etcd.models.plan import NOTHING_TO_REPLACE, Member, Verdict
 from replace_etcd.models.procedures import InPlace, ReplacementProcedure, Runbook
 from replace_etcd.models.remedy import Remedy, Sentence
-from replace_etcd.observation.value import NO_TEMPLATES, Observation
 from replace_etcd.runs.situations import remedy_of, remedy_to_let_go
 
 Advice = tuple[ActionKind, Remedy]

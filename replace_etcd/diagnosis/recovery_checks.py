@@ -11,13 +11,13 @@ from replace_etcd.diagnosis.etcd_start import (
     pods_forcing_new_cluster,
 )
 from replace_etcd.diagnosis.incident import ObservedIncident
+from replace_etcd.diagnosis.observation.value import Observation
 from replace_etcd.kubernetes.kubectl_commands import stop_rollouts
 from replace_etcd.kubernetes.shapes.data_directory import data_ends_with_pod
 from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.plan import Check
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.variants import joining_for
-from replace_etcd.observation.value import Observation
 
 
 def check_start_of_pods(observed: Observation, *, may_restore: bool) -> list[Check]:

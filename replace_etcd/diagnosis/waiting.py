@@ -15,12 +15,16 @@ from replace_etcd.diagnosis.evidence.pod import Finding
 from replace_etcd.diagnosis.evidence.unfinished_run import remedy_for_stale_dns
 from replace_etcd.diagnosis.judge import diagnose_member
 from replace_etcd.diagnosis.next_action import assess
+from replace_etcd.diagnosis.observation.observe import BRIEFLY, WaitLimits, observe, read_objects
+from replace_etcd.diagnosis.observation.reading import if_permitted
+from replace_etcd.diagnosis.observation.replica import collect_member, with_node
+from replace_etcd.diagnosis.observation.value import MemberEvidence, Observation
 from replace_etcd.etcd.client import EtcdClient
 from replace_etcd.etcd.health import largest_group_with_leader, read_statuses
 from replace_etcd.etcd.progress import TRANSIENT_ERRORS, Progress, Reached, wait_until
 from replace_etcd.etcd.quorum import quorum
 from replace_etcd.etcd.survivors import Survivors
-from replace_etcd.kubernetes.cluster import NODE, POD, STATEFUL_SET
+from replace_etcd.kubernetes.cluster import NODE, POD, STATEFUL_SET, now_of
 from replace_etcd.kubernetes.objects import Node, Pod
 from replace_etcd.models.errors import (
     CannotStart,
@@ -36,13 +40,9 @@ from replace_etcd.models.failure import Failure
 from replace_etcd.models.recovery import Target
 from replace_etcd.models.result import EtcdNow
 from replace_etcd.models.target import UNSEEN, ReplacementTarget
-from replace_etcd.observation.observe import BRIEFLY, WaitLimits, observe, read_objects
-from replace_etcd.observation.reading import if_permitted
-from replace_etcd.observation.replica import collect_member, now_of, with_node
-from replace_etcd.observation.value import MemberEvidence, Observation
 from replace_etcd.runs.situations import remedy_to_diagnose
-from replace_etcd.steps.step import report_progress
-from replace_etcd.steps.toolbox import Toolbox
+from replace_etcd.runs.step import report_progress
+from replace_etcd.runs.toolbox import Toolbox
 
 DIAGNOSIS_SECONDS = 3.0
 """The interval between diagnoses, and the delay before the first. Most waits end sooner and cost no extra request."""

@@ -3,7 +3,7 @@
 from typing import cast
 
 from replace_etcd.etcd.client import EtcdClient
-from replace_etcd.etcd.command_results import denial_in
+from replace_etcd.etcd.etcdctl import denial_in
 from replace_etcd.kubernetes.cluster import CommandResult
 from replace_etcd.kubernetes.edits.patches import ChangePermit
 from replace_etcd.models.recovery import Target

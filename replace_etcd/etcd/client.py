@@ -10,7 +10,6 @@ from typing import Protocol, runtime_checkable
 from weakref import WeakValueDictionary
 
 from replace_etcd.etcd.client_pod import ClientPod, TrialClient, needs_client_pod
-from replace_etcd.etcd.command_results import answer_of, denial_in, error_message
 from replace_etcd.etcd.etcdctl import (
     ALARM_LIST,
     CORRUPT,
@@ -18,14 +17,16 @@ from replace_etcd.etcd.etcdctl import (
     MEMBER_LIST,
     Alarm,
     MemberStatus,
+    answer_of,
     answering_member_id,
+    denial_in,
+    error_message,
     etcdctl,
     parse_alarms,
     parse_members,
     parse_status,
 )
 from replace_etcd.etcd.fixed_endpoint import SHORTEST_SECONDS, STATUS_OF_ALL, only_of_own_member, status_at
-from replace_etcd.etcd.starting import ask_starting_member
 from replace_etcd.kubernetes.cluster import CommandResult, ReadOnly
 from replace_etcd.kubernetes.pods.client_pod import CONTAINER, access_in_client_pod, client_pod_name
 from replace_etcd.kubernetes.shapes.etcdctl_access import documented_access
@@ -45,10 +46,14 @@ from replace_etcd.models.large_database import is_hashed_quickly
 from replace_etcd.models.plan import Member
 from replace_etcd.models.recovery import Target
 from replace_etcd.models.target import EtcdctlAccess, ReplacementTarget
+from replace_etcd.runs.toolbox import Toolbox
 from replace_etcd.runtime.gather import after_earlier, gather
-from replace_etcd.runtime.read_time import seconds_to_read
-from replace_etcd.steps.toolbox import Toolbox
+from replace_etcd.runtime.time_limit import seconds_to_read
 
+SHORT_SECONDS = 0.5
+SHORT_CALLS = 10
+CLOSED_PORT = "connection refused"
+"""The error after which another short call follows. After any other error, the long call follows."""
 EXEC_MARGIN_SECONDS = 10.0
 BY_HAND_SECONDS = 8
 TURN_SECONDS = 1.0
@@ -73,6 +78,34 @@ for question; do
   [ "$code" = 0 ] || exit 0
 done
 """
+
+
+# Queries a starting member with timeouts that notice at once when its port opens.
+#
+# After a refused connection, `etcdctl` tries again after 1 s, 2.6 s and 5.2 s. So one call of 5 s misses a port that
+# opens after 3 s, and short calls do not. An open port is different: etcd accepts the connection at once, and answers
+# when it has caught up. There, one long call costs the member less CPU than many short calls.
+
+
+class Call(Protocol):
+    """Runs an `etcdctl` command that only reads."""
+
+    async def __call__(self, *, seconds: float | None) -> CommandResult:
+        """Run the command with this timeout; None means the default timeout."""
+
+
+async def ask_starting_member(call: Call, seconds: float | None) -> CommandResult:
+    """Make short calls while the port is closed, and then one call of `seconds`. Return the last result."""
+    for _ in range(SHORT_CALLS):
+        answer = await call(seconds=SHORT_SECONDS)
+        if answer.exit_code == 0:
+            return answer
+        if CLOSED_PORT not in answer.stderr:
+            return await call(seconds=seconds)
+    return answer
+
+
+# Runs `etcdctl` in the members' own pods, with the certificates there: the worker never connects to etcd itself.
 
 
 class Place(Protocol):

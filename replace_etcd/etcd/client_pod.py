@@ -36,7 +36,7 @@ from replace_etcd.models.errors import (
 from replace_etcd.models.recovery import Target
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.target import EtcdctlAccess
-from replace_etcd.steps.toolbox import Toolbox
+from replace_etcd.runs.toolbox import Toolbox
 
 READY_SECONDS = 60.0
 GONE_SECONDS = 20.0

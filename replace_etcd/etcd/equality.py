@@ -8,11 +8,11 @@ from collections.abc import Sequence
 from functools import partial
 
 from replace_etcd.etcd.client import EtcdClient, Place
-from replace_etcd.etcd.command_results import answer_of
+from replace_etcd.etcd.etcdctl import answer_of
 from replace_etcd.etcd.health import read_statuses
 from replace_etcd.etcd.keyspace import compare_in_full
 from replace_etcd.models.steps import DataCompared
-from replace_etcd.steps.toolbox import Toolbox
+from replace_etcd.runs.toolbox import Toolbox
 
 TRIES = 3
 BASE_SECONDS = 120

@@ -9,8 +9,7 @@ prints it, and no member counts as a survivor without that answer.
 import json
 from urllib.parse import urlsplit
 
-from replace_etcd.etcd.command_results import error_message
-from replace_etcd.etcd.etcdctl import ENDPOINT_STATUS, is_address
+from replace_etcd.etcd.etcdctl import ENDPOINT_STATUS, error_message, is_address
 from replace_etcd.kubernetes.cluster import POD, AdminCluster, CommandResult
 from replace_etcd.kubernetes.objects import Object
 from replace_etcd.kubernetes.shapes.etcdctl_access import LOOPBACK, UNSPECIFIED

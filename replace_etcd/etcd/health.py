@@ -11,8 +11,16 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 
 from replace_etcd.etcd.client import EtcdClient, Place
-from replace_etcd.etcd.command_results import CommandOutcome, answer_of
-from replace_etcd.etcd.etcdctl import ALARM_LIST, ENDPOINT_STATUS, MEMBER_LIST, NOBODY, Alarm, MemberStatus
+from replace_etcd.etcd.etcdctl import (
+    ALARM_LIST,
+    ENDPOINT_STATUS,
+    MEMBER_LIST,
+    NOBODY,
+    Alarm,
+    CommandOutcome,
+    MemberStatus,
+    answer_of,
+)
 from replace_etcd.etcd.keyspace import compare_data
 from replace_etcd.models.plan import Member
 from replace_etcd.models.target import ReplacementTarget

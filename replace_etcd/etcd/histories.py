@@ -14,7 +14,7 @@ from itertools import permutations, product
 from typing import NamedTuple, Protocol
 
 from replace_etcd.etcd.raft_entries import Entries
-from replace_etcd.models.hashes import HashKv
+from replace_etcd.models.large_database import HashKv
 from replace_etcd.runtime.gather import gather
 
 EMPTY_REVISION = 1

@@ -2,22 +2,23 @@
 
 import asyncio
 import re
+import time
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
 from functools import partial
 from typing import Self
 
 from replace_etcd.etcd.client import EtcdClient, output_of, read_from_any
-from replace_etcd.etcd.command_results import answer_of, error_message
 from replace_etcd.etcd.etcdctl import (
     ALARM_LIST,
     ENDPOINT_STATUS,
     MEMBER_LIST,
     MemberStatus,
+    answer_of,
+    error_message,
     parse_members,
     same_member,
 )
-from replace_etcd.etcd.idle import with_raft_entries
 from replace_etcd.etcd.progress import TRANSIENT_ERRORS, Progress, Reached, wait_until
 from replace_etcd.etcd.quorum import quorum
 from replace_etcd.etcd.removal import is_listed
@@ -38,16 +39,18 @@ from replace_etcd.models.recovery import Target
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.steps import MemberAdded
 from replace_etcd.models.target import ReplacementTarget
+from replace_etcd.runs.step import report_progress
+from replace_etcd.runs.toolbox import Toolbox
 from replace_etcd.runtime.gather import gather
 from replace_etcd.runtime.time_limit import OutOfTime, time_limit
-from replace_etcd.steps.step import report_progress
-from replace_etcd.steps.toolbox import Toolbox
 
 POLL_SECONDS = 0.2
 WATCH_SECONDS = 5.0
 ADD_SECONDS = 60.0
 IMAGE_SECONDS = 90.0
 _CERTAIN_REFUSAL = re.compile("unhealthy cluster|can only promote")
+ENTRY_SECONDS = 3.0
+"""The interval between the entries, and the delay before the first. Most waits end sooner."""
 
 
 def successor_of(members: list[Member], target: ReplacementTarget) -> Member | None:
@@ -294,3 +297,24 @@ def describe_lag(learner: MemberStatus, survivor: MemberStatus) -> str:
     """Describe how many raft entries the learner is behind."""
     behind = _lag(learner, survivor)
     return f"learner at raft index {learner.raft_applied_index} of {survivor.raft_index}, {behind} behind"
+
+
+# Keeps a new member from waiting forever in an etcd that nobody writes to.
+#
+# A member that has received a snapshot takes its applied index only from the next Raft entry. Until then it believes
+# that it is more than 5,000 entries behind, fails "to publish local member" with "too many requests", and serves no
+# client. etcd answers `alarm list` through Raft, so that command makes an entry which changes nothing.
+
+
+def with_raft_entries(reached: Reached, list_alarms: Callable[[], Awaitable[object]]) -> Reached:
+    """Wrap a poll for a new member, so that etcd commits an entry now and then."""
+    due = time.monotonic() + ENTRY_SECONDS
+
+    async def poll(progress: Progress) -> bool:
+        nonlocal due
+        if time.monotonic() >= due:
+            await answer_of(list_alarms)  # the poll asks the same members, and reports their errors
+            due = time.monotonic() + ENTRY_SECONDS
+        return await reached(progress)
+
+    return poll

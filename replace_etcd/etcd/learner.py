@@ -4,21 +4,18 @@ from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 
-from replace_etcd.etcd.client import EtcdClient, output_of
-from replace_etcd.etcd.command_results import denial_in
-from replace_etcd.etcd.etcdctl import ENDPOINT_STATUS
+from replace_etcd.etcd.client import EtcdClient, ask_starting_member, output_of
+from replace_etcd.etcd.etcdctl import ENDPOINT_STATUS, denial_in
 from replace_etcd.etcd.start_script import is_behind_script, wrapper_for
-from replace_etcd.etcd.starting import ask_starting_member
 from replace_etcd.kubernetes.cluster import POD, CommandResult, Patch, ReadOnly, gone
 from replace_etcd.kubernetes.edits import stopped_pod
 from replace_etcd.kubernetes.edits.patches import ChangePermit, guarded_patch
 from replace_etcd.kubernetes.objects import NotFound, Pod, StatefulSet
-from replace_etcd.kubernetes.pods import gate, gated_pod, lifecycle
-from replace_etcd.kubernetes.pods.joining_config_file import has_fixed_members
+from replace_etcd.kubernetes.pods import gated_pod, lifecycle
 from replace_etcd.kubernetes.pods.learner_pod import is_outdated, learner_pod, learner_pod_name
 from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.kubernetes.pods.utility_pod import CONTAINER
-from replace_etcd.kubernetes.pods.wrapper import WAIT_FOR_SCRIPT, has_wrapper
+from replace_etcd.kubernetes.pods.wrapper import WAIT_FOR_SCRIPT, has_fixed_members, has_wrapper
 from replace_etcd.kubernetes.shapes.config_maps import read_config_maps, with_visible_config_file
 from replace_etcd.kubernetes.shapes.data_directory import data_directory_in_container
 from replace_etcd.kubernetes.shapes.etcdctl_access import documented_access
@@ -26,7 +23,7 @@ from replace_etcd.kubernetes.waits import wait_for
 from replace_etcd.models.errors import NoProgress, NotStarted, NotYet, OutcomeUnknown, VolumeTaken
 from replace_etcd.models.plan import Member
 from replace_etcd.models.recovery import Target
-from replace_etcd.steps.toolbox import Toolbox
+from replace_etcd.runs.toolbox import Toolbox
 
 ANSWER_SECONDS = 5.0
 STOP_SECONDS = 20.0
@@ -97,7 +94,7 @@ class Learner:
         if found is not None and found.has_ended:
             await self.delete()
             raise NotYet(f"pod {self.name} has ended", said=found.message or "no reason given")
-        if found is not None and gate.is_closed(found) and has_fixed_members(found):
+        if found is not None and gated_pod.is_closed(found) and has_fixed_members(found):
             await self.delete()
             found = None
         named = [each.model_copy(update={"name": each.name or self.member_name}) for each in members]
@@ -117,7 +114,7 @@ class Learner:
                 wrapper=wrapper,
             )
             await lifecycle.create(self.tools, self.permit, manifest)
-        elif gate.is_closed(found):
+        elif gated_pod.is_closed(found):
             await self._end_utility_container(found)
             await self._open_gate(found, new, named)
         return self.name
@@ -151,7 +148,7 @@ class Learner:
     async def _open_gate(self, pod: Pod, new: Member, members: list[Member]) -> None:
         def opening(found: Pod | None) -> Patch:
             is_same = found is not None and found.uid == pod.uid
-            return gate.opening(found, new, members) if found and is_same else []
+            return gated_pod.opening(found, new, members) if found and is_same else []
 
         await guarded_patch(self.tools, self.permit, POD, self.name, self.target.user_cluster, change=opening)
 

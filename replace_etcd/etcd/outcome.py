@@ -7,8 +7,8 @@ from replace_etcd.etcd.survivors import Survivors
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.recovery import Action, RecoveryTarget, Target
 from replace_etcd.models.result import EtcdNow
+from replace_etcd.runs.step import report_progress
 from replace_etcd.runtime.polling import polls
-from replace_etcd.steps.step import report_progress
 
 ELECTION_SECONDS = 10.0
 START_SECONDS = 120.0

@@ -18,9 +18,9 @@ from replace_etcd.models.errors import (
     Unreachable,
 )
 from replace_etcd.models.failure import Failure
-from replace_etcd.runtime.backoff import pause_after
-from replace_etcd.steps.step import report_progress
-from replace_etcd.steps.toolbox import Toolbox
+from replace_etcd.runs.step import report_progress
+from replace_etcd.runs.toolbox import Toolbox
+from replace_etcd.runtime.polling import pause_after
 
 # Errors after which a wait continues: they are transient, or a person can fix them meanwhile. `RecordGone` is not.
 TRANSIENT_ERRORS = (

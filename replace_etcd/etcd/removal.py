@@ -20,9 +20,9 @@ from replace_etcd.models.errors import (
 )
 from replace_etcd.models.plan import Member
 from replace_etcd.models.target import ReplacementTarget
+from replace_etcd.runs.step import report_progress
 from replace_etcd.runtime.polling import polls
 from replace_etcd.runtime.time_limit import OutOfTime, time_limit
-from replace_etcd.steps.step import report_progress
 
 POLL_SECONDS = 0.2
 APPLIED_SECONDS = 10.0

@@ -2,26 +2,84 @@
 
 import base64
 import json
+import re
 from bisect import bisect_right
-from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Sequence
+from collections import Counter
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterable, Sequence
 from dataclasses import dataclass, replace
 from itertools import takewhile
 from typing import Self
 
-from replace_etcd.etcd.command_results import error_message
-from replace_etcd.etcd.etcdctl import MEMBER_LIST, NOBODY, MemberStatus, parse_hash, parse_members
-from replace_etcd.etcd.histories import EMPTY_REVISION, Keys, Logged, NoProof, Past, Write
-from replace_etcd.etcd.key_counts import LIST_KEYS, KeyCounts, describe_data
+from replace_etcd.etcd.etcdctl import (
+    MEMBER_LIST,
+    NOBODY,
+    MemberStatus,
+    error_message,
+    parse_hash,
+    parse_members,
+)
+from replace_etcd.etcd.histories import EMPTY_REVISION, Keys, Logged, NoProof, Past, Write, shown_key
 from replace_etcd.kubernetes.cluster import CommandResult
 from replace_etcd.models.errors import HashWithheld
-from replace_etcd.models.hashes import HashKv
+from replace_etcd.models.in_words import counted
+from replace_etcd.models.large_database import HashKv
 from replace_etcd.models.plan import Member
 
+LIST_KEYS = ["get", "", "--prefix", "--keys-only", "--consistency=s"]
+COUNT_KEYS = [*LIST_KEYS, "--limit=1", "-w", "json"]
+MOST_PREFIXES = 10_000
+_PREFIX = re.compile(rb"^/?(?:(?:[^/]{1,38}/){1,2}|[^/]{0,38})")
+"""A key's first one or two directories, such as `/registry/pods/`; without a directory, its first 38 bytes.
+
+Two names of 38 bytes and their three slashes just fit into the 80 bytes that `shown_key` shows.
+"""
 Run = Callable[[list[str]], Awaitable[CommandResult]]
 """Runs `etcdctl` with these arguments against the member."""
 SMALL_DATABASE = 2**25
 KEYS_OF_SMALL_DATABASE, KEYS_OF_LARGE_DATABASE = 100_000, 100
 """How many keys one answer may have. The member loads their values into its memory, even if only keys are wanted."""
+
+
+# Summarizes a set of data by its keys, for a person who has to choose between two histories.
+
+
+class KeyCounts:
+    """Counts keys by their prefixes, in bounded memory."""
+
+    def __init__(self, keys: Iterable[bytes] = ()) -> None:
+        self._prefixes = Counter[bytes]()
+        self._rest = b""
+        self._count(keys)
+
+    async def read(self, chunk: bytes) -> None:
+        """Take the next part of the output of `LIST_KEYS`."""
+        *keys, self._rest = (self._rest + chunk).split(b"\n")
+        self._count(filter(None, keys))
+
+    def _count(self, keys: Iterable[bytes]) -> None:
+        for key in keys:
+            prefix = _PREFIX.findall(key)[0]
+            has_own_count = prefix in self._prefixes or len(self._prefixes) < MOST_PREFIXES
+            self._prefixes[prefix if has_own_count else b""] += 1  # b"" counts only towards the total
+
+    def __str__(self) -> str:
+        largest = [f"{shown_key(name)} {size}" for name, size in self._prefixes.most_common(3) if name]
+        keys = counted(self._prefixes.total(), "key")
+        return f"{keys} ({', '.join(largest)})" if largest else keys
+
+
+def parse_count(output: str) -> int:
+    """Read the output of `COUNT_KEYS`, which omits a count of 0."""
+    return int(json.loads(output).get("count", 0))
+
+
+def describe_data(name: str, cluster_id: str, *facts: str) -> str:
+    """Return a summary such as `etcd-0 (cluster 1f; revision 51; members etcd-0; 50 keys ('/routes/' 50))`."""
+    cluster = f"cluster {cluster_id}" if cluster_id else ""
+    return f"{name} ({'; '.join(filter(None, [cluster, *facts]))})"
+
+
+# Implements `histories.Witness` for a member that answers `etcdctl`. Its serializable reads need no quorum.
 
 
 class _Compacted(NoProof):

@@ -5,16 +5,15 @@ from dataclasses import dataclass
 from functools import partial
 
 from replace_etcd.etcd.client import EtcdClient
-from replace_etcd.etcd.command_results import answer_of
-from replace_etcd.etcd.etcdctl import NOBODY, MemberStatus
+from replace_etcd.etcd.etcdctl import NOBODY, MemberStatus, answer_of
 from replace_etcd.etcd.health import ClusterHealth, largest_group_with_leader, read_statuses
 from replace_etcd.kubernetes.cluster import POD
 from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.kubernetes.pods.learner_pod import learner_pod_name
 from replace_etcd.models.plan import Member
 from replace_etcd.models.recovery import Target
+from replace_etcd.runs.toolbox import Toolbox
 from replace_etcd.runtime.gather import gather
-from replace_etcd.steps.toolbox import Toolbox
 
 WRONG_PASSWORD = "authentication failed"  # noqa: S105 - etcd's words
 

@@ -1,10 +1,11 @@
-"""Builds the learner Pod's wrapper, by asking a running member whether a script starts etcd and where etcd is."""
+"""What a new member needs from us if a script starts its etcd: the learner Pod's wrapper, and the file with its ID."""
 
 import posixpath
 
 from replace_etcd.etcd.client import output_of
-from replace_etcd.etcd.command_results import NO_PROGRAM
+from replace_etcd.etcd.etcdctl import NO_PROGRAM
 from replace_etcd.kubernetes.cluster import POD, ReadOnly
+from replace_etcd.kubernetes.edits.patches import ChangePermit
 from replace_etcd.kubernetes.objects import Container, NotFound, Pod
 from replace_etcd.kubernetes.pods.wrapper import Programs, Wrapper
 from replace_etcd.kubernetes.shapes.known_shapes import (
@@ -15,8 +16,9 @@ from replace_etcd.kubernetes.shapes.known_shapes import (
 from replace_etcd.models.errors import NotYet, OutcomeUnknown
 from replace_etcd.models.plan import Member
 from replace_etcd.models.recovery import Target
+from replace_etcd.models.target import ReplacementTarget
+from replace_etcd.runs.toolbox import Toolbox
 from replace_etcd.runtime.gather import gather
-from replace_etcd.steps.toolbox import Toolbox
 
 ASK_SECONDS = 10.0
 # Prints the lines `etcd PROGRAM`, `path $PATH`, `other PROGRAM` (etcdctl, etcdutl), and `script yes` if a shell has
@@ -41,6 +43,7 @@ for process in /proc/[0-9]*; do
 done 2>/dev/null
 """
 HAS_ID_FILE = f'{DIRECTORY_OF_SCRIPTS}; [ ! -e "$data{MEMBER_ID_FILE}" ] || echo yes'
+WRITE_SECONDS = 10.0
 
 
 def is_behind_script(etcd: Container) -> bool:
@@ -104,3 +107,28 @@ async def _running_member(tools: Toolbox, target: Target, etcd: Container, *, be
     return max(
         running, key=lambda pod: (pod.is_ready, pod.find_container(etcd.name).image == etcd.image)
     ).name
+
+
+# Completes the file in which a start script keeps its member's ID.
+#
+# Older scripts look the ID up before a joining member has published its client URLs, and leave the file empty. Every
+# later start of that container then fails with `bad member ID arg`.
+
+
+def fill_command(target: ReplacementTarget) -> list[str]:
+    """Return the command that writes its next argument to the file, only if the file exists and is empty."""
+    return ["sh", "-c", '[ ! -f "$1" ] || [ -s "$1" ] || echo "$2" >"$1"', "sh", target.member_id_file]
+
+
+async def fill_member_id_file(
+    tools: Toolbox, permit: ChangePermit, target: ReplacementTarget, member_id: str
+) -> None:
+    """Write the new member's ID in its pod, if the target has such a file. Idempotent: only an empty file changes."""
+    if not target.member_id_file:
+        return
+    await permit.check_before_change()
+    command = [*fill_command(target), member_id]
+    answer = await tools.cluster.execute(
+        target.user_cluster, target.replica, target.container, command, seconds=WRITE_SECONDS
+    )
+    output_of(f"writing {target.member_id_file} in {target.replica}", answer)

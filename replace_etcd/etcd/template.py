@@ -19,7 +19,7 @@ from replace_etcd.kubernetes.edits.stateful_set import (
 from replace_etcd.kubernetes.objects import Pod, StatefulSet, UpdateStrategy
 from replace_etcd.kubernetes.waits import until_observed
 from replace_etcd.models.target import ReplacementTarget
-from replace_etcd.steps.toolbox import Toolbox
+from replace_etcd.runs.toolbox import Toolbox
 
 OBSERVED_SECONDS = 30.0
 REVISION = "/metadata/labels/controller-revision-hash"

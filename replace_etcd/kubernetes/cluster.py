@@ -7,7 +7,7 @@ drops fields that its release does not know, and a PodDisruptionBudget must be r
 import math
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from dataclasses import dataclass, field
-from datetime import datetime
+from datetime import UTC, datetime
 from typing import Any, Protocol, cast
 
 from replace_etcd.kubernetes.objects import (
@@ -284,3 +284,8 @@ class AdminCluster(Protocol):
 
     def now(self) -> datetime | None:
         """Return the API server's current time, estimated from its responses; None if none had a `Date`."""
+
+
+def now_of(cluster: AdminCluster) -> datetime:
+    """Return the API server's current time, or the local time if the API server has not reported a time."""
+    return cluster.now() or datetime.now(UTC)

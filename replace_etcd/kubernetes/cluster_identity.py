@@ -1,4 +1,4 @@
-"""Reads the identity of the cluster that a client is connected to."""
+"""Reads the identity of the cluster that a client is connected to, and notes it in a plan."""
 
 from contextlib import suppress
 from urllib.parse import urlsplit
@@ -7,6 +7,8 @@ from replace_etcd.kubernetes.client.configuration import Configuration
 from replace_etcd.kubernetes.cluster import NAMESPACE, AdminCluster
 from replace_etcd.models.cluster_identity import ClusterIdentity
 from replace_etcd.models.errors import Forbidden, ReplacementError
+from replace_etcd.models.plan import Plan
+from replace_etcd.runs.toolbox import Toolbox
 
 LONGEST_NAME_OR_ADDRESS = 253
 
@@ -41,3 +43,13 @@ def name_of(cluster: AdminCluster, admin_cluster: str = "") -> ClusterIdentity:
         name=(admin_cluster or configuration.context)[:LONGEST_NAME_OR_ADDRESS],
         server=server[:LONGEST_NAME_OR_ADDRESS],
     )
+
+
+async def as_made_by(tools: Toolbox, plan: Plan) -> Plan:
+    """Return the plan with the worker's cluster, and with the worker's policy for approvals."""
+    cluster = await identify_for_plan(tools.cluster, tools.settings.admin_cluster)
+    policy = {
+        "needs_approval": tools.settings.require_approval,
+        "needs_verified_approval": tools.settings.only_verified_approvals,
+    }
+    return plan.model_copy(update={"cluster": cluster, **policy})

@@ -11,7 +11,7 @@ from replace_etcd.kubernetes.edits.stopped_pod import has_finalizer
 from replace_etcd.kubernetes.nearby import OF_STATEFUL_SETS
 from replace_etcd.kubernetes.objects import Pod, StatefulSet
 from replace_etcd.models.errors import ClusterError, Forbidden
-from replace_etcd.steps.toolbox import Toolbox
+from replace_etcd.runs.toolbox import Toolbox
 
 
 async def why_deleted(tools: Toolbox, namespace: str, stateful_set: str, uid: str = "") -> str:

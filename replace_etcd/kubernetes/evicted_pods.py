@@ -11,9 +11,9 @@ from replace_etcd.models.failure import Failure
 from replace_etcd.models.record import EvictedPod
 from replace_etcd.models.recovery import Target
 from replace_etcd.models.target import ReplacementTarget
+from replace_etcd.runs.step import report_progress
+from replace_etcd.runs.toolbox import Toolbox
 from replace_etcd.runtime.polling import polls
-from replace_etcd.steps.step import report_progress
-from replace_etcd.steps.toolbox import Toolbox
 
 RETURN_SECONDS = 30.0
 PAUSE_SECONDS = 1.0

@@ -6,7 +6,7 @@ ConfigMap lifts it.
 
 from replace_etcd.kubernetes.cluster import CONFIG_MAP
 from replace_etcd.models.errors import Forbidden
-from replace_etcd.steps.toolbox import Toolbox
+from replace_etcd.runs.toolbox import Toolbox
 
 
 async def stop_reason(tools: Toolbox) -> str | None:

@@ -17,10 +17,10 @@ from replace_etcd.kubernetes.objects import ControllerRevision, Pod, StatefulSet
 from replace_etcd.kubernetes.ordinals import is_below_partition, ordinal_of
 from replace_etcd.kubernetes.pods import lifecycle
 from replace_etcd.kubernetes.pods.new_pod import ADMITTED_SCC, REQUIRED_SCC, new_pod
-from replace_etcd.kubernetes.shapes.disaster_recovery import turned_off
+from replace_etcd.kubernetes.shapes.charts import turned_off
 from replace_etcd.models.errors import Conflict, Forbidden, Invalid, PreconditionFailed
 from replace_etcd.models.failure import Failure
-from replace_etcd.steps.toolbox import Toolbox
+from replace_etcd.runs.toolbox import Toolbox
 
 REVISION = Kind("apps/v1", "controllerrevisions", "ControllerRevision", view=ControllerRevision)
 

@@ -15,8 +15,7 @@ from replace_etcd.kubernetes.objects import (
     PodTemplate,
     Requirement,
 )
-from replace_etcd.kubernetes.placement.nodes import node_of_volume
-from replace_etcd.kubernetes.placement.scheduling import matches_labels, volume_fits
+from replace_etcd.kubernetes.placement.scheduling import matches_labels, node_of_volume, volume_fits
 from replace_etcd.models.errors import Forbidden
 from replace_etcd.runtime.gather import gather
 

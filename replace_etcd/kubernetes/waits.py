@@ -1,11 +1,12 @@
 """Waits for a Kubernetes object. Meanwhile the step's heartbeats say what it waits for, and the object's state."""
 
-from replace_etcd.kubernetes.at_gate import is_at_gate
 from replace_etcd.kubernetes.cluster import STATEFUL_SET, Condition, Kind, gone
-from replace_etcd.kubernetes.objects import Pod, Resource, StatefulSet
+from replace_etcd.kubernetes.objects import ContainerStatus, Pod, Resource, StatefulSet
 from replace_etcd.models.errors import NotYet
-from replace_etcd.steps.step import reporting
-from replace_etcd.steps.toolbox import Toolbox
+from replace_etcd.runs.step import reporting
+from replace_etcd.runs.toolbox import Toolbox
+
+GATE_VARIABLE = "REPLACE_ETCD_NEW_MEMBER"
 
 
 async def wait_for[R: Resource](
@@ -65,3 +66,11 @@ def _state_of(found: Resource | None) -> str:
     problems = [status.waiting.message or status.waiting.reason for status in statuses]
     scheduled = pod.condition("PodScheduled")
     return next(filter(None, problems), scheduled.message or scheduled.reason)
+
+
+# Recognises the intended error of a container that waits at the gate of `pods/gate.py`.
+
+
+def is_at_gate(status: ContainerStatus) -> bool:
+    """Whether the container waits with the kubelet's error "missing value for" the gate's variable."""
+    return GATE_VARIABLE in status.waiting.message

@@ -3,10 +3,10 @@
 from collections.abc import Awaitable, Callable
 
 from replace_etcd.diagnosis.waiting import EtcdWatch, with_diagnosis
-from replace_etcd.etcd.idle import with_raft_entries
-from replace_etcd.etcd.joining import NewMember, find_member
+from replace_etcd.etcd.joining import NewMember, find_member, with_raft_entries
 from replace_etcd.etcd.learner import Learner
 from replace_etcd.etcd.progress import Progress, Reached
+from replace_etcd.etcd.snapshot.transfer import Meter
 from replace_etcd.kubernetes.edits.headless_service import publish_all_pods
 from replace_etcd.kubernetes.held_back_pods import Creation, create_held_back_pods, without_owner
 from replace_etcd.kubernetes.objects import Pod
@@ -16,7 +16,6 @@ from replace_etcd.models.errors import CannotStart, NotYet
 from replace_etcd.models.large_database import LARGE_DATABASE
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.runtime.gather import gather
-from replace_etcd.snapshot.transfer import Meter
 
 
 def becomes_voter(

@@ -13,9 +13,11 @@ from replace_etcd.diagnosis.changes.untried import (
 )
 from replace_etcd.diagnosis.evidence.hooks import REMOVES
 from replace_etcd.diagnosis.evidence.pending_changes import edited_template
+from replace_etcd.diagnosis.observation.value import Observation
 from replace_etcd.diagnosis.recovery_checks import check_rollout_before_addition
 from replace_etcd.diagnosis.repair.decision import WITHOUT_HOOK, pods_that_may_restart
 from replace_etcd.etcd.quorum import quorum
+from replace_etcd.kubernetes.cluster import now_of
 from replace_etcd.kubernetes.edits.stateful_set import has_other_revision, pods_of
 from replace_etcd.kubernetes.kubectl_commands import scale_to_zero
 from replace_etcd.kubernetes.objects import Pod, StatefulSet
@@ -30,11 +32,9 @@ from replace_etcd.models.plan import Check, Impact
 from replace_etcd.models.recovery import Procedure, RecoveryTarget
 from replace_etcd.models.remedy import START_AGAIN, Remedy
 from replace_etcd.models.repair import Repair
-from replace_etcd.observation.replica import now_of
-from replace_etcd.observation.value import Observation
 from replace_etcd.recovery.answers import read_stateful_set
 from replace_etcd.recovery.volumes import in_place
-from replace_etcd.steps.toolbox import Toolbox
+from replace_etcd.runs.toolbox import Toolbox
 
 CHECK = "start of the members"
 

@@ -6,15 +6,15 @@ and `ETCD_DISASTER_RECOVERY` is on, every pod that starts deletes its data, howe
 
 from collections.abc import Collection
 
+from replace_etcd.diagnosis.observation.files import READ_SECONDS
 from replace_etcd.kubernetes.cluster import POD, CommandResult, ReadOnly
+from replace_etcd.kubernetes.record.fence import Attempt
 from replace_etcd.kubernetes.shapes.known_shapes import RECOVERY_MARKER
 from replace_etcd.kubernetes.shapes.pod_template import mount_of_file
 from replace_etcd.models.errors import NotYet
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.recovery import Target
-from replace_etcd.observation.files import READ_SECONDS
-from replace_etcd.record.fence import Attempt
-from replace_etcd.steps.toolbox import Toolbox
+from replace_etcd.runs.toolbox import Toolbox
 
 
 async def has_marker(tools: Toolbox, target: Target, pods: Collection[str]) -> bool:

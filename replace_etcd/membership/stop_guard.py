@@ -11,36 +11,39 @@ from collections.abc import Awaitable, Callable, Collection
 from dataclasses import replace
 from functools import partial
 
+from replace_etcd.diagnosis.observation.replica import recent_log
+from replace_etcd.diagnosis.observation.value import MemberEvidence
 from replace_etcd.diagnosis.waiting import EtcdWatch
 from replace_etcd.etcd.administration import administer
 from replace_etcd.etcd.client import EtcdClient
-from replace_etcd.etcd.command_results import answer_of, error_message
+from replace_etcd.etcd.etcdctl import answer_of, error_message
 from replace_etcd.etcd.serving import Serving, learner_pods_of, read_serving
-from replace_etcd.kubernetes.cluster import STATEFUL_SET
+from replace_etcd.kubernetes.cluster import STATEFUL_SET, now_of
 from replace_etcd.kubernetes.deletion import why_deleted
 from replace_etcd.kubernetes.edits.patches import ChangePermit
 from replace_etcd.kubernetes.nearby import named_pods
+from replace_etcd.kubernetes.record.fence import Attempt
 from replace_etcd.membership import stop_rules
 from replace_etcd.membership.planned_stops import why_not_all_can_stop
 from replace_etcd.membership.recovery_marker import has_marker
 from replace_etcd.membership.stop_hooks import read_hooks
 from replace_etcd.membership.stop_rules import STARTS_AGAIN, ScriptEffects, Stop, StopFacts, next_leader
 from replace_etcd.membership.successors import Start, why_own_pod_cannot_start, why_successors_cannot_start
-from replace_etcd.models.errors import CannotStart, NotYet, PreconditionFailed
+from replace_etcd.models.errors import CannotStart, NoProgress, NotYet, PreconditionFailed
 from replace_etcd.models.failure import Failure
-from replace_etcd.models.recovery import Procedure, RecoveryTarget, Target
-from replace_etcd.observation.replica import now_of, recent_log
-from replace_etcd.observation.value import MemberEvidence
+from replace_etcd.models.recovery import Procedure, RecoveryMember, RecoveryTarget, Target
 from replace_etcd.recovery.planned_template import NOT_APPROVED, is_as_planned, why_options_differ
-from replace_etcd.runtime.backoff import pause_after
-from replace_etcd.runtime.polling import polls
-from replace_etcd.steps.step import report_progress
-from replace_etcd.steps.toolbox import Toolbox
+from replace_etcd.recovery.volumes import in_place
+from replace_etcd.runs.step import report_progress
+from replace_etcd.runs.toolbox import Toolbox
+from replace_etcd.runtime.polling import pause_after, polls
 
 OBSTACLE_SECONDS = 10.0
 """How long an obstacle has to last before it counts. A webhook that restarts, for example, refuses only briefly."""
 FRESH_SECONDS = 2.0
 """How long the other voters' answers stay valid. If the trials take longer, the voters are asked again."""
+OTHERS_SECONDS = 130.0
+"""How long the other voters may take to serve. One of them may have just restarted, with a start script."""
 
 
 async def prepare_stop(
@@ -174,3 +177,18 @@ async def _read_scripts(tools: Toolbox, facts: StopFacts) -> ScriptEffects:
     if pod and facts.stateful_set and stop_rules.must_stay_member(facts):
         hooks = await read_hooks(tools, target, facts.stateful_set, pod)
     return replace(hooks, has_marker=await has_marker(tools, target, peers))
+
+
+# Stops a member inside its pod, while the other members serve.
+
+
+async def stop_in_pod(
+    tools: Toolbox, attempt: Attempt, target: RecoveryTarget, member: RecoveryMember
+) -> None:
+    """Stop etcd once the guard allows that; `NoProgress` if it does not. Idempotent: a stopped etcd stays stopped."""
+    if not await in_place.is_stopped(tools, target, member.pod):
+        try:
+            await prepare_stop(tools, attempt, target, member.pod, Stop.SAME_POD, seconds=OTHERS_SECONDS)
+        except NotYet as error:
+            raise NoProgress(error.failure) from error
+    await in_place.stop(tools, attempt, target, [member])

@@ -8,18 +8,18 @@ from dataclasses import replace
 from datetime import datetime, timedelta
 
 from replace_etcd.diagnosis.evidence.hooks import why_hook_may_delete, why_hook_may_remove
+from replace_etcd.diagnosis.observation.files import Text
+from replace_etcd.diagnosis.observation.observe import read_objects
+from replace_etcd.diagnosis.observation.value import Unread
+from replace_etcd.diagnosis.observation.whole_etcd import revisions_of
 from replace_etcd.kubernetes.nearby import named_pods
 from replace_etcd.kubernetes.objects import Container, ContainerStatus, Pod, StatefulSet
 from replace_etcd.kubernetes.pods.trial_pod import START_FAILURES
 from replace_etcd.membership.stop_rules import ScriptEffects
 from replace_etcd.models.recovery import Target
-from replace_etcd.observation.files import Text
-from replace_etcd.observation.observe import read_objects
-from replace_etcd.observation.value import Unread
-from replace_etcd.observation.whole_etcd import revisions_of
-from replace_etcd.preflight.image_scripts import hooks_of
 from replace_etcd.recovery.password.logins import OwnLogins
-from replace_etcd.steps.toolbox import Toolbox
+from replace_etcd.replacement.preflight.image_scripts import hooks_of
+from replace_etcd.runs.toolbox import Toolbox
 
 FIRST_BACK_OFF = timedelta(seconds=10)
 TIME_TO_STOP = timedelta(seconds=4)

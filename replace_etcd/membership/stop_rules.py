@@ -13,7 +13,7 @@ from replace_etcd.etcd.quorum import quorum
 from replace_etcd.etcd.serving import Serving
 from replace_etcd.kubernetes.edits.stateful_set import has_other_revision
 from replace_etcd.kubernetes.objects import Pod, StatefulSet
-from replace_etcd.kubernetes.shapes.disaster_recovery import DELETES, VARIABLE, may_be_on
+from replace_etcd.kubernetes.shapes.charts import DELETES, VARIABLE, may_be_on
 from replace_etcd.kubernetes.shapes.known_shapes import FINAL_START, RECOVERY_MARKER
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.recovery import Target

@@ -1,16 +1,23 @@
 """What has happened to a run, what stays, and what is left to do, in the parts that every output shows. No I/O."""
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
 from replace_etcd.models import changed
 from replace_etcd.models.etcd_diagnosis import EtcdDiagnosis
 from replace_etcd.models.failure import Failure
+from replace_etcd.models.in_words import enumerated
 from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.result import Outcome, Progress, ReplacementResult
 from replace_etcd.models.situation import Situation
 from replace_etcd.models.step_words import doing
+
+TRIED = "etcd takes writes"
+POSSIBLE = "etcd can take writes: it has a leader and reports no alarm"
+WITHOUT_QUORUM = "etcd takes no writes"
+UNKNOWN = "it is not known whether etcd takes writes"
+BLOCKING_ALARMS = ("NOSPACE", "CORRUPT")
 
 
 @dataclass(frozen=True)
@@ -75,3 +82,14 @@ def without_diagnosis(check: Check, diagnosis: EtcdDiagnosis | None) -> Check:
         if each not in member_findings
     ]
     return changed(check, statements=[*filter(None, own)] or ["see the diagnosis above"])
+
+
+# The first statement of a result: whether etcd takes writes, as far as a step has observed that.
+
+
+def by_errors(errors: Iterable[str]) -> str:
+    """Say whether an etcd that has a quorum takes writes, from the errors in its members' status."""
+    said = " ".join(errors)
+    if alarms := [each for each in BLOCKING_ALARMS if each in said]:
+        return f"etcd refuses writes, because of the alarm {enumerated(alarms)}"
+    return UNKNOWN if said else POSSIBLE

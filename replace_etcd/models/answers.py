@@ -1,10 +1,14 @@
 """The answers that a person can give to a run: their meanings, their commands and their updates. No I/O."""
 
 from dataclasses import dataclass, replace
+from datetime import datetime
 
 from replace_etcd.models import Input
 from replace_etcd.models.commands import OurCommand, ours
 from replace_etcd.models.request import Approval, NodeDown, Resolution, SignedReason
+
+PREFIX = "question/"
+HAS_CHANGED = "the run has moved on since the page was shown; read the page again before you answer"
 
 
 @dataclass(frozen=True)
@@ -70,3 +74,23 @@ RECOVERY_ANSWERS = ANSWERS | {
         ANSWERS["confirm_node_down"], meaning="only if each machine is off: its member gets a new volume"
     ),
 }
+
+
+# Binds an answer to the question that a page has shown.
+#
+# The answer's update ID is `question/DEADLINE/...`, so a run can reject an answer to an earlier question.
+
+
+def question_id(deadline: datetime | None) -> str:
+    """Return the ID of the question that has this deadline; `none` if the run has no open question."""
+    return f"{deadline.timestamp():.6f}" if deadline else "none"
+
+
+def update_id(question: str, unique: str) -> str:
+    """Return the id of an update that only this question may accept."""
+    return f"{PREFIX}{question}/{unique}"
+
+
+def is_for_another_question(update: str, deadline: datetime | None) -> bool:
+    """Whether the id of an update names a question, and that question is not the one with this deadline."""
+    return update.startswith(PREFIX) and not update.startswith(update_id(question_id(deadline), ""))

@@ -131,7 +131,7 @@ class EtcdNow(Message):
     failure: Internal[Failure | None] = Field(default=None, alias="internal:failure")
     """Why the failed members are down, with the next step of `diagnose`; only from a step that has diagnosed them."""
     writes: Internal[str] = Field(default="", alias="internal:writes")
-    """Whether etcd takes writes, in the words of `models/writes.py`."""
+    """Whether etcd takes writes, in the words of `models/account.py`."""
     departed: Internal[list[str]] = Field(default=[], alias="internal:departed")
     """The pods for which etcd lists no voter."""
     has_unread_list: Internal[bool] = Field(default=False, alias="internal:has_unread_list")

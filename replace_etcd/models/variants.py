@@ -3,7 +3,7 @@
 - `Joining`: whether replace-etcd adds the new member, or the etcd image does.
 - `EditPolicy`: whether the StatefulSet and its PodDisruptionBudget may be edited, or a controller would revert edits.
 
-The preflight decides both (`preflight/controllers.py`, `image_scripts.py`) and stores them in the
+The preflight decides both (`replacement/preflight/controllers.py`, `image_scripts.py`) and stores them in the
 target. All other code uses `target.joining` and `target.edit_policy`. The first class of each kind documents the
 attributes.
 """

@@ -19,7 +19,7 @@ from dataclasses import replace
 
 from replace_etcd.models import changed
 from replace_etcd.models.recovery import RECORD_SUFFIX
-from replace_etcd.steps.toolbox import Toolbox
+from replace_etcd.runs.toolbox import Toolbox
 
 
 def for_recovery(tools: Toolbox) -> Toolbox:

@@ -8,21 +8,20 @@ from collections.abc import Mapping
 from dataclasses import replace
 
 from replace_etcd.diagnosis.evidence.member_state import States, states_of
-from replace_etcd.etcd.command_results import CommandOutcome
-from replace_etcd.etcd.etcdctl import NOBODY, MemberStatus
+from replace_etcd.diagnosis.observation.replica import RECENT_SECONDS, current_log, recent_log
+from replace_etcd.diagnosis.observation.value import Logs, MemberEvidence
+from replace_etcd.etcd import first_ids
+from replace_etcd.etcd.etcdctl import NOBODY, CommandOutcome, MemberStatus
 from replace_etcd.etcd.health import ClusterHealth, largest_group_with_leader, read_statuses
 from replace_etcd.etcd.survivors import Survivors
-from replace_etcd.kubernetes.cluster import STATEFUL_SET
+from replace_etcd.kubernetes.cluster import STATEFUL_SET, now_of
 from replace_etcd.kubernetes.edits.stateful_set import pods_of
 from replace_etcd.kubernetes.objects import Pod, StatefulSet
 from replace_etcd.models import changed
 from replace_etcd.models.errors import PreconditionFailed
 from replace_etcd.models.recovery import RecoveryTarget
-from replace_etcd.observation.replica import RECENT_SECONDS, current_log, now_of, recent_log
-from replace_etcd.observation.value import Logs, MemberEvidence
-from replace_etcd.recovery.etcd_files import identity
+from replace_etcd.runs.toolbox import Toolbox
 from replace_etcd.runtime.gather import gather
-from replace_etcd.steps.toolbox import Toolbox
 
 ANSWER_SECONDS = 3.0
 
@@ -77,7 +76,7 @@ def without_outside_leader(
     # `renaming` has the new peer URLs. With `quorum_of`, these pods have their own quorum, and nothing is restored.
     if not target.renaming or target.renaming.quorum_of:
         return statuses
-    restored = identity.cluster_id(target)
+    restored = first_ids.cluster_id(target)
     return {
         pod: status if status.cluster_id == restored else changed(status, leader_id=NOBODY)
         for pod, status in statuses.items()

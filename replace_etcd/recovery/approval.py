@@ -7,8 +7,7 @@ objects. Each difference between the effects becomes a statement for that person
 
 from collections.abc import Callable, Collection, Iterable, Iterator
 
-from replace_etcd.kubernetes.shapes.edit_words import changes_in_words
-from replace_etcd.kubernetes.shapes.template_edits import diff_of
+from replace_etcd.kubernetes.shapes.template_edits import changes_in_words, diff_of
 from replace_etcd.models.recovery import Procedure, RecoveryTarget
 from replace_etcd.models.repair import Edit, Repair
 from replace_etcd.runs import approval

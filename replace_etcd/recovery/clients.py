@@ -28,7 +28,7 @@ from replace_etcd.kubernetes.shapes.known_shapes import recognise
 from replace_etcd.models.errors import ClusterError, Forbidden
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.recovery import Client
-from replace_etcd.steps.toolbox import Toolbox
+from replace_etcd.runs.toolbox import Toolbox
 
 SCALABLE: dict[str, Kind[Workload]] = {kind.kind: kind for kind in (DEPLOYMENT, STATEFUL_SET)}
 

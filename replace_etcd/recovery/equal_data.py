@@ -9,7 +9,7 @@ from replace_etcd.etcd.equality import compare_pods
 from replace_etcd.models.plan import Check
 from replace_etcd.models.recovery import RecoveryTarget
 from replace_etcd.runs.situations import remedy_to_diagnose
-from replace_etcd.steps.toolbox import Toolbox
+from replace_etcd.runs.toolbox import Toolbox
 
 NAME = "equal data"
 

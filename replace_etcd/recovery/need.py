@@ -9,6 +9,7 @@ from replace_etcd.diagnosis.advice.unknown_members import objection_to_stop
 from replace_etcd.diagnosis.causes.table import incident_of
 from replace_etcd.diagnosis.evidence.health import is_only_sampled
 from replace_etcd.diagnosis.evidence.member_state import not_to_stop, states_in
+from replace_etcd.diagnosis.observation.value import Observation
 from replace_etcd.diagnosis.repair.decision import why_not_repaired
 from replace_etcd.diagnosis.repair.membership import remedy_to_scale_back
 from replace_etcd.models import changed
@@ -31,8 +32,7 @@ from replace_etcd.models.recovery import (
     is_kept,
 )
 from replace_etcd.models.remedy import Remedy, joined
-from replace_etcd.observation.value import Observation
-from replace_etcd.recovery.peer_urls.plan import has_stale_followers
+from replace_etcd.recovery.peer_urls import has_stale_followers
 from replace_etcd.recovery.replicas import advertised_peer_urls
 
 NEEDED = "need for a restore"

@@ -14,12 +14,14 @@ from collections.abc import Sequence
 from typing import Any
 
 from replace_etcd.diagnosis.evidence.pending_changes import pending_changes
+from replace_etcd.diagnosis.observation.value import Observation
+from replace_etcd.diagnosis.observation.whole_etcd import read_revisions
 from replace_etcd.kubernetes.cluster import CONFIG_MAP
 from replace_etcd.kubernetes.edits.halted_rollout import former_strategy
 from replace_etcd.kubernetes.edits.scale import is_stopped_by_recovery
 from replace_etcd.kubernetes.objects import ConfigMap, PodTemplate, StatefulSet
 from replace_etcd.kubernetes.ordinals import is_below_partition
-from replace_etcd.kubernetes.shapes.disaster_recovery import VARIABLE
+from replace_etcd.kubernetes.shapes.charts import VARIABLE
 from replace_etcd.kubernetes.shapes.template_edits import edited_template, value_at
 from replace_etcd.models import changed
 from replace_etcd.models.errors import PreconditionFailed
@@ -30,9 +32,7 @@ from replace_etcd.models.planned_template import PendingChange, PlannedTemplate
 from replace_etcd.models.recovery import RecoveryTarget, Target
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.repair import Edit
-from replace_etcd.observation.value import Observation
-from replace_etcd.observation.whole_etcd import read_revisions
-from replace_etcd.steps.toolbox import Toolbox
+from replace_etcd.runs.toolbox import Toolbox
 
 PENDING = "pending change"
 CHANGED = "somebody has changed the pod template since the plan was made"

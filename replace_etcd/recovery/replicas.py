@@ -8,16 +8,16 @@ can mount it only after the member has stopped.
 
 from dataclasses import replace
 
+from replace_etcd.diagnosis.observation.replica import STORAGE, VOLUMES, visible_nodes
+from replace_etcd.diagnosis.observation.value import MemberEvidence, Observation
 from replace_etcd.diagnosis.repair.decision import templates_of
 from replace_etcd.etcd.etcdctl import belongs_to, reachable_urls
 from replace_etcd.kubernetes.cluster import CLAIM, LEASE, STORAGE_CLASS, VOLUME, AdminCluster
 from replace_etcd.kubernetes.nearby import nodes_to_place
 from replace_etcd.kubernetes.objects import Claim, Node, NotFound, PersistentVolume, PodTemplate, StatefulSet
-from replace_etcd.kubernetes.placement.binding import predict_binding
-from replace_etcd.kubernetes.placement.nodes import NODE_LEASES, node_of_volume
-from replace_etcd.kubernetes.placement.resources import limit_of_empty_dir
-from replace_etcd.kubernetes.placement.scheduling import obstacles, volume_fits
-from replace_etcd.kubernetes.placement.storage import claim_problem
+from replace_etcd.kubernetes.placement.binding import claim_problem, predict_binding
+from replace_etcd.kubernetes.placement.node_fit import limit_of_empty_dir
+from replace_etcd.kubernetes.placement.scheduling import NODE_LEASES, node_of_volume, obstacles, volume_fits
 from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.kubernetes.shapes.config_maps import spec_as_started
 from replace_etcd.kubernetes.shapes.container_options import etcd_options
@@ -32,8 +32,6 @@ from replace_etcd.models import changed
 from replace_etcd.models.data_volume import ClaimedVolume, EmptyDir
 from replace_etcd.models.plan import Member
 from replace_etcd.models.recovery import LostNode, RecoveryMember
-from replace_etcd.observation.replica import STORAGE, VOLUMES, visible_nodes
-from replace_etcd.observation.value import MemberEvidence, Observation
 from replace_etcd.recovery.volumes.pod import is_over
 
 WITH_SELINUX = ("Bottlerocket", "Red Hat Enterprise Linux CoreOS", "Fedora CoreOS")

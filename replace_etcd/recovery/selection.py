@@ -12,6 +12,7 @@ from dataclasses import dataclass, replace
 
 from replace_etcd.diagnosis.causes.table import incident_of
 from replace_etcd.diagnosis.changes.safe_start import before_a_start
+from replace_etcd.diagnosis.observation.value import Observation
 from replace_etcd.diagnosis.repair.decision import suspension_of_option
 from replace_etcd.models import changed
 from replace_etcd.models.data_volume import ClaimedVolume
@@ -29,10 +30,9 @@ from replace_etcd.models.recovery import (
     procedure_of_repair,
 )
 from replace_etcd.models.repair import Repair
-from replace_etcd.observation.value import Observation
 from replace_etcd.recovery.need import check_next_action
 from replace_etcd.recovery.password.plan import plan_password_change
-from replace_etcd.recovery.peer_urls.plan import update_with_quorum
+from replace_etcd.recovery.peer_urls import update_with_quorum
 from replace_etcd.recovery.repair.plan import (
     UNEXAMINED,
     advised_repair,

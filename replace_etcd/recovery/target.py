@@ -13,6 +13,11 @@ from replace_etcd.diagnosis.advice.cautions import reasons_against_restart
 from replace_etcd.diagnosis.changes.owners import check_pause, check_upgrades, refuse_active
 from replace_etcd.diagnosis.changes.safe_start import before_a_start, has_option, pods_with_option
 from replace_etcd.diagnosis.evidence.hooks import may_run_harmful_hook
+from replace_etcd.diagnosis.observation.access import client_secrets
+from replace_etcd.diagnosis.observation.files import read_pod_needs
+from replace_etcd.diagnosis.observation.namespace import read_healers
+from replace_etcd.diagnosis.observation.replica import UNKNOWN_DIGEST
+from replace_etcd.diagnosis.observation.value import Observation
 from replace_etcd.diagnosis.recovery_checks import check_start_of_pods
 from replace_etcd.diagnosis.released_rollout import check_strategy
 from replace_etcd.etcd.etcdctl import CLIENT_PORT
@@ -29,10 +34,10 @@ from replace_etcd.kubernetes.pods.utility_image import (
     smallest_admitted,
     utility_image_fields,
 )
-from replace_etcd.kubernetes.shapes.certificate_volumes import certificate_volumes
+from replace_etcd.kubernetes.shapes.charts import DELETES
 from replace_etcd.kubernetes.shapes.container_options import etcd_options
+from replace_etcd.kubernetes.shapes.credentials import certificate_volumes
 from replace_etcd.kubernetes.shapes.data_directory import DirectoryUnknown
-from replace_etcd.kubernetes.shapes.disaster_recovery import DELETES
 from replace_etcd.kubernetes.shapes.etcdctl_access import credentials_of, password_file
 from replace_etcd.kubernetes.shapes.known_shapes import has_start_scripts, recognise
 from replace_etcd.models import changed
@@ -41,18 +46,13 @@ from replace_etcd.models.errors import Conflict, Forbidden, Invalid
 from replace_etcd.models.plan import Check, Impact, Judged, any_refusal
 from replace_etcd.models.recovery import Action, Procedure, RecoveryMember, RecoveryRequest, RecoveryTarget
 from replace_etcd.models.remedy import Remedy
-from replace_etcd.observation.access import client_secrets
-from replace_etcd.observation.files import read_pod_needs
-from replace_etcd.observation.healers import read_healers
-from replace_etcd.observation.replica import UNKNOWN_DIGEST
-from replace_etcd.observation.value import Observation
 from replace_etcd.recovery.clients import find_clients
-from replace_etcd.recovery.peer_urls.plan import check_advertised
+from replace_etcd.recovery.peer_urls import check_advertised
 from replace_etcd.recovery.replicas import describe_members
 from replace_etcd.recovery.volumes.in_place import stopped_pod
 from replace_etcd.recovery.volumes.pod import LABEL, pod_for_dry_run, source_for_repair
+from replace_etcd.runs.toolbox import Toolbox
 from replace_etcd.settings import PUBLIC_UTILITY_IMAGE, Settings
-from replace_etcd.steps.toolbox import Toolbox
 
 ADMISSION = "admission of etcd's pods"
 RIGHTS = (

@@ -3,12 +3,17 @@
 The plan refuses such an etcd, too. But access can break after the approval, and the quorum can then return unseen.
 """
 
+from collections.abc import Collection
+from contextlib import AsyncExitStack
+
 from replace_etcd.diagnosis.advice.unknown_members import objection_to_stop
 from replace_etcd.diagnosis.evidence.member_state import Gap, not_to_stop, unknown_among
+from replace_etcd.etcd import first_ids
 from replace_etcd.etcd.health import read_statuses
 from replace_etcd.etcd.survivors import Survivors
 from replace_etcd.kubernetes.edits.stateful_set import pods_of
 from replace_etcd.kubernetes.objects import Pod
+from replace_etcd.kubernetes.record.fence import Attempt
 from replace_etcd.models.errors import PreconditionFailed
 from replace_etcd.models.recovery import Procedure, RecoveryTarget
 from replace_etcd.recovery.answers import (
@@ -17,13 +22,15 @@ from replace_etcd.recovery.answers import (
     read_states,
     without_outside_leader,
 )
-from replace_etcd.recovery.etcd_files import identity
+from replace_etcd.recovery.restore import verdicts
 from replace_etcd.recovery.restore.part import restore_in
+from replace_etcd.recovery.restore.source import Reader
 from replace_etcd.recovery.restore.verdicts import must_have_no_new_quorum
 from replace_etcd.recovery.volumes import in_place
+from replace_etcd.recovery.volumes.pods import mount
+from replace_etcd.runs.step import report_progress
+from replace_etcd.runs.toolbox import Toolbox
 from replace_etcd.runtime.polling import polls
-from replace_etcd.steps.step import report_progress
-from replace_etcd.steps.toolbox import Toolbox
 
 UNKNOWN_SECONDS = 15.0
 """How long an unknown member is asked again. An exec may have been lost, or a crash may not be reported yet."""
@@ -49,7 +56,7 @@ async def until_none_may_serve_unseen(tools: Toolbox, target: RecoveryTarget) ->
         if not unknown:
             if has_waited and target.procedure is Procedure.RESTORE:  # the late answers may show a quorum
                 statuses = without_outside_leader(target, health.statuses)
-                must_have_no_new_quorum(restore_in(target), statuses, identity.cluster_id(target))
+                must_have_no_new_quorum(restore_in(target), statuses, first_ids.cluster_id(target))
             return [*health.silent]
         report(objection_to_stop(unknown))
         has_waited = True
@@ -66,3 +73,26 @@ async def _running_pods(tools: Toolbox, target: RecoveryTarget) -> dict[str, Pod
         for pod in running
         if pod.name in {*target.member_pods} - lost and not in_place.has_stop_image(target.container, pod)
     }
+
+
+# Detects that a member which does not answer us still gets writes, and so is part of a quorum.
+#
+# Only a quorum adds writes to a write-ahead log. A restore would lose those writes, so it must not stop such a member.
+
+
+async def must_not_get_writes(
+    tools: Toolbox, attempt: Attempt, target: RecoveryTarget, silent: Collection[str]
+) -> None:
+    """Raise `PreconditionFailed` if the log of one of these running members has grown since the examination."""
+    examined = [
+        candidate
+        for candidate in restore_in(target).candidates
+        if candidate.name in silent and candidate.fingerprint
+    ]
+    async with AsyncExitStack() as stack:
+        reader = Reader(target, tools.settings, stack)
+        for planned in examined:
+            volume = await mount(tools, attempt, target, planned.name, before_stop=True)
+            if await volume.fingerprint() != planned.fingerprint:
+                (files,) = await reader.read_files([volume], {})
+                verdicts.must_not_have_grown(planned, files)

@@ -34,7 +34,7 @@ from replace_etcd.models.reset import BeforeUpgrade, FleetBeforeUpgrade
 from replace_etcd.models.result import Outcome, ReplacementResult
 from replace_etcd.models.situation import Situation
 from replace_etcd.models.steps import SnapshotTaken
-from replace_etcd.runs.replacement_effects import digest_of_effects
+from replace_etcd.runs.approval import digest_of_effects
 
 DELETIONS_OF_THE_RECORD = ("delete_replacement_record", "delete_recovery_record")
 RESOLVE = {f"resolve {choice.value}" for choice in Choice}

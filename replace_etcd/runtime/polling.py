@@ -1,9 +1,12 @@
-"""The loop of a wait that asks again and again, for a limited time."""
+"""The loop of a wait that asks again and again, for a limited time, and the pauses between the polls."""
 
 import asyncio
 import time
 from collections.abc import AsyncIterator, Callable
 from typing import Any
+
+SHORTEST_SECONDS, LONGEST_SECONDS = 0.2, 5.0
+SHARE = 0.1
 
 
 async def polls(
@@ -23,3 +26,15 @@ async def polls(
             report(progress.pop())
         await asyncio.sleep(pause(waited) if callable(pause) else pause)
         yield progress.append
+
+
+# The pause between polls of etcd, which does not announce when a learner has caught up or a voter is healthy.
+#
+# Each poll runs a command in every member's pod, through the API server. A learner may catch up in seconds or in an
+# hour. A fixed pause would either delay the fast case, or cause thousands of needless commands per replacement in the
+# slow case.
+
+
+def pause_after(waited: float) -> float:
+    """Return the seconds until the next poll: a tenth of the time waited so far, but between 0.2 and 5 seconds."""
+    return min(max(SHORTEST_SECONDS, SHARE * waited), LONGEST_SECONDS)

@@ -20,7 +20,7 @@ from contextlib import suppress
 from typing import NoReturn
 
 from replace_etcd.runtime import defects
-from replace_etcd.runtime.private_files import UMASK
+from replace_etcd.runtime.files import UMASK
 
 YOUNG_OBJECTS = 50_000
 """Allocations between two garbage collections. With Python's default, imports and lists of pods trigger hundreds."""

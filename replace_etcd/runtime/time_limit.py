@@ -1,4 +1,4 @@
-"""A time limit that keeps the last error of the retries that it interrupts.
+"""Time limits: one that keeps the last error of the retries that it interrupts, and the one for reading a database.
 
 `asyncio.timeout` cancels a retry loop, and the loop's errors are lost with it. People would then read that something
 takes too long, although it has failed again and again for a known reason.
@@ -11,6 +11,8 @@ from contextvars import ContextVar
 
 LAST_ERROR = "the last error was"
 _open_limits = ContextVar[tuple[list[str], ...]]("open_limits", default=())
+SLOWEST_READ = 5 * 10**6
+"""Bytes in a second. A database that is not cached is read page by page, from a disk that also serves etcd."""
 
 
 class OutOfTime(TimeoutError):
@@ -52,3 +54,8 @@ def retrying() -> Iterator[Callable[[object], None]]:
         for limit_errors in _open_limits.get():
             limit_errors.extend(map(str, errors[-1:]))
         raise
+
+
+def seconds_to_read(size: int) -> int:
+    """Return the seconds to add to a time limit for reading `size` bytes."""
+    return size // SLOWEST_READ

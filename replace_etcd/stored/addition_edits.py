@@ -10,15 +10,15 @@ from replace_etcd.kubernetes.edits.patches import added, guarded_patch, tested
 from replace_etcd.kubernetes.edits.stateful_set import on_delete_stays, pods_of, would_restart
 from replace_etcd.kubernetes.kubectl_commands import set_strategy
 from replace_etcd.kubernetes.objects import Pod, PodTemplate, StatefulSet, UpdateStrategy
+from replace_etcd.kubernetes.record.fence import Attempt
 from replace_etcd.kubernetes.waits import until_observed
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.recovery import RecoveryTarget
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.variants import ON_DELETE
-from replace_etcd.record.fence import Attempt
 from replace_etcd.recovery.answers import read_stateful_set
 from replace_etcd.recovery.members.plan import addition_of
-from replace_etcd.steps.toolbox import Toolbox
+from replace_etcd.runs.toolbox import Toolbox
 
 OBSERVED_SECONDS = 60.0
 

@@ -8,17 +8,71 @@ from typing import Annotated, Any, Union, get_args, get_origin
 from pydantic import BaseModel
 
 from replace_etcd.models.record import Record
-from replace_etcd.models.recovery import LostNode, RecoveryTarget
-from replace_etcd.stored import recoveries
+from replace_etcd.models.recovery import UNNAMED_NODE, Action, LostNode, Procedure, RecoveryTarget
 from replace_etcd.stored.twins import without_twins
+
+Fields = dict[str, Any]
+
+
+# The earlier shapes of a recovery's target.
+
+
+def with_procedure(target: Fields) -> Fields:
+    """Releases up to 0.6.0 store no procedure. In their targets, the first of these parts that is set decides."""
+    if "procedure" in target:
+        return target
+    repair, renaming = _part(target, "repair"), _part(target, "renaming")
+    is_repair = repair and not repair.get("is_part_of_restore")
+    signs = {
+        Procedure.FREE_SPACE: is_repair and repair.get("space"),
+        Procedure.CHANGE_TEMPLATE: is_repair,
+        Procedure.UPDATE_PEER_URLS: renaming.get("quorum_of"),
+        Procedure.START_PODS: target.get("held_back"),
+        Procedure.ADD_MEMBERS: target.get("addition"),
+        Procedure.SET_PASSWORD: target.get("password_change"),
+        Procedure.UNDO: target.get("action") == Action.UNDO,
+        Procedure.DELETE_OLD_DATA: target.get("action") == Action.DELETE_OLD_DATA,
+    }
+    procedure = next((procedure for procedure, sign in signs.items() if sign), Procedure.RESTORE)
+    return target | {"procedure": procedure.value}
+
+
+def with_volume(lost_node: Fields) -> Fields:
+    """Releases up to 0.4.0 store the volume only as a part of the name."""
+    name = str(lost_node.get("name"))
+    if not name.startswith(UNNAMED_NODE):
+        return lost_node
+    return lost_node | LostNode.of_volume(name.removeprefix(UNNAMED_NODE)).model_dump(include={"volume"})
+
+
+def with_certain_revision(record: Fields) -> Fields:
+    """Lower the source's revision to one that the restored members are certain to have.
+
+    Up to release 0.4.0, it includes the entries that the opened copy had added itself. Only the record is upgraded,
+    because the audit shows the revision that the approver saw.
+    """
+    target = _part(record, "recovery")
+    match source := _part(target, "source"):
+        case {"revision": int(revision), "own_entries": int(own_entries)}:
+            certain = source | {"revision": revision - own_entries, "own_entries": 0}
+            return record | {"recovery": target | {"source": certain}}
+    return record
+
+
+def _part(fields: Fields, name: str) -> Fields:
+    return part if isinstance(part := fields.get(name), dict) else {}
+
+
+# Finds the models in stored JSON by their annotations, and gives each model its present shape.
+
 
 Upgrade = Callable[[dict[str, Any]], dict[str, Any]]
 """Takes a model's JSON of any release, and returns the present shape. It does not change its argument."""
 
 UPGRADES: list[tuple[type[BaseModel], Upgrade]] = [
-    (Record, recoveries.with_certain_revision),
-    (RecoveryTarget, recoveries.with_procedure),
-    (LostNode, recoveries.with_volume),
+    (Record, with_certain_revision),
+    (RecoveryTarget, with_procedure),
+    (LostNode, with_volume),
 ]
 """Each upgrade also applies to the subclasses of its model, and runs before the upgrades of the model's fields."""
 

@@ -9,7 +9,7 @@ from temporalio.exceptions import ApplicationError
 
 from replace_etcd.models import drill
 from replace_etcd.models.drill import DrillRequest, DrillResult
-from replace_etcd.temporal.admin_clusters import prefix_of
+from replace_etcd.temporal.names import prefix_of
 from replace_etcd.temporal.worker_queries import NoAnswer
 
 TIMEOUT = timedelta(days=1)

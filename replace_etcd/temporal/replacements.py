@@ -47,7 +47,7 @@ from replace_etcd.models.commands import ours
 from replace_etcd.models.ending import in_short
 from replace_etcd.models.failed_replicas import FailedReplicasRequest
 from replace_etcd.models.failure import Failure
-from replace_etcd.models.heartbeat import Heartbeat, heartbeat_in
+from replace_etcd.models.heartbeat import Heartbeat, TransferProgress, heartbeat_in
 from replace_etcd.models.kinds import RunKind
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.recovery import RecoveryRequest
@@ -56,11 +56,9 @@ from replace_etcd.models.request import DNS_LABEL, ReplacementRequest
 from replace_etcd.models.result import Outcome, Progress, ReplacementResult, one_line
 from replace_etcd.models.situation import Situation
 from replace_etcd.models.step_words import doing
-from replace_etcd.models.transfer import TransferProgress
 from replace_etcd.temporal import any_id, upgrades
-from replace_etcd.temporal.admin_clusters import prefix_of, usual_id
+from replace_etcd.temporal.names import prefix_of, usual_id, waits_of
 from replace_etcd.temporal.search_attributes import FAILED_REPLICA, OUTCOME, PHASE, REQUESTED_BY
-from replace_etcd.temporal.task_queues import waits_of
 from replace_etcd.temporal.text_limits import TextLimits
 
 OF_WORKFLOWS = any_id.of_kinds(kinds.OF_ONE_ETCD)

@@ -27,11 +27,17 @@ from temporalio.service import RPCError, RPCStatusCode
 from replace_etcd.models.janitor import WORKFLOW_TYPE
 from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.models.remedy import Remedy
-from replace_etcd.runtime.text_file import TooLarge, check_size
+from replace_etcd.runtime.files import TooLarge, check_size
 from replace_etcd.temporal import requirements
 from replace_etcd.temporal.described_runs import TemporalRuns as TemporalRuns  # noqa: PLC0414 - for the worker
-from replace_etcd.temporal.encryption import LARGEST_OVERHEAD, Encryption, data_converter
-from replace_etcd.temporal.encryption_keys import SETTING, BadKeys, KeyFile
+from replace_etcd.temporal.encryption import (
+    LARGEST_OVERHEAD,
+    SETTING,
+    BadKeys,
+    Encryption,
+    KeyFile,
+    data_converter,
+)
 from replace_etcd.temporal.sdk_errors import REFUSED, TRANSIENT_STATUSES, in_words
 from replace_etcd.temporal.text_limits import TextLimits
 

@@ -19,7 +19,7 @@ from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.result import one_line
 from replace_etcd.temporal import any_id, replacements, requirements
 from replace_etcd.temporal.encryption import CannotDecrypt
-from replace_etcd.temporal.task_queues import waits_of
+from replace_etcd.temporal.names import waits_of
 
 LAST_EVENTS = 20
 READ_THE_LOG = Remedy.of(

@@ -9,7 +9,7 @@ import sys
 import tempfile
 from pathlib import Path
 
-from replace_etcd.programs import Program, ProgramUnavailable, installed
+from replace_etcd.runtime.programs import Program, ProgramUnavailable, installed
 from replace_etcd.version import __version__
 
 ROOT = Path(__file__).parents[2]

@@ -4,8 +4,8 @@ import pytest
 import pytest_asyncio
 
 from lab.observe import is_ready
-from replace_etcd.programs import installed
-from replace_etcd.programs.lock import OLDER_KUBERNETES
+from replace_etcd.runtime.programs import installed
+from replace_etcd.runtime.programs.lock import OLDER_KUBERNETES
 from tests.nodes.lost_quorum import cluster, destroy_two, recovered
 from tests.support.backends.real_nodes import FAILED, ON_REAL_NODES, product_on_real_nodes, reset
 from tests.support.product import as_before, nothing_lost

@@ -45,7 +45,7 @@ async def test_situation_gets_the_expected_verdict(product, table, situation):
 
 
 @pytest.mark.tier("all")
-@carries_out("preflight.failed_member.remedy_without_failed_member")
+@carries_out("replacement.preflight.failed_member.remedy_without_failed_member")
 async def test_the_record_of_an_interrupted_run_is_closed_once_the_hung_member_has_recovered(product):
     situation = Situation("hangs", lambda product: product.backend.damage(fault="hang"), "planned")
     async with produced(product, situation) as before:

@@ -49,7 +49,7 @@ async def test_on_a_host_path_the_image_adds_the_member(product):
 
 
 @pytest.mark.tier("ci")
-@carries_out("preflight.pod_volume.check_pod_adds_itself")
+@carries_out("replacement.preflight.pod_volume.check_pod_adds_itself")
 async def test_in_an_empty_dir_the_second_replacement_needs_the_remedy(product):
     """The first replacement leaves a pod with `existing`, which may add itself as soon as its member is removed."""
     chart, name = await Chart(product).install(volume={"emptyDir": {}}), "pod that adds itself"
@@ -77,7 +77,7 @@ async def test_a_rollback_puts_the_hook_back(product):
 
 
 @pytest.mark.tier("ci")
-@carries_out("preflight.members.remedy_to_add_as_learner")
+@carries_out("replacement.preflight.members.remedy_to_add_as_learner")
 async def test_two_members_in_an_empty_dir_have_left_and_come_back(product):
     """`recover` needs claims. The remedy brings the first member back, and a replacement the second member."""
     chart = await Chart(product).install(volume={"emptyDir": {}})

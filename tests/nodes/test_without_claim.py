@@ -222,7 +222,7 @@ async def test_terminated_run_is_resumed_where_members_share_a_node_and_a_host_p
         assert await product.lab.run_on_node(NODES[0], "ls", f"{PATH}/{member}/member") == "snap\nwal\n"
 
 
-@carries_out("preflight.pod_volume.check_failed_node")
+@carries_out("replacement.preflight.pod_volume.check_failed_node")
 async def test_member_of_a_lost_node_is_removed_before_its_pod_moves(product, tmp_path):
     """The member ends before its node does, which closes the leader's idle connections to the member.
 

@@ -16,8 +16,8 @@ import pytest
 from pydantic import BaseModel
 from temporalio.testing import ActivityEnvironment
 
-from activities.preflight import PreflightActivities
-from activities.record import RecordActivities
+from activities.engine.record import RecordActivities
+from activities.replacement.preflight import PreflightActivities
 from lab.client import LabClient
 from lab.control_plane import ControlPlane
 from lab.kube_client import KubeClient
@@ -35,8 +35,8 @@ from replace_etcd.models.record import Record
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.steps import Fence, StepInput, StepResult
 from replace_etcd.models.target import ReplacementTarget
+from replace_etcd.runs.toolbox import TemporalIdentity, Toolbox
 from replace_etcd.settings import Settings
-from replace_etcd.steps.toolbox import TemporalIdentity, Toolbox
 from replace_etcd.temporal.runs import Chain, UnrecordedEnd
 from tests.support.backends.lab import LabBackend, lab_backend
 from tests.support.lab.control_plane import client, control_plane, pki, scratch

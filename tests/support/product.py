@@ -39,8 +39,8 @@ from replace_etcd.kubernetes.shapes.etcdctl_access import documented_access
 from replace_etcd.models.plan import Member
 from replace_etcd.models.result import Progress, ReplacementResult
 from replace_etcd.models.steps import StepInput, StepResult
+from replace_etcd.runs.toolbox import TemporalIdentity, Toolbox
 from replace_etcd.settings import Settings
-from replace_etcd.steps.toolbox import TemporalIdentity, Toolbox
 from replace_etcd.temporal.service import TemporalRuns, cluster_id
 from tests.support import waiting
 from tests.support.audit.own_audit import AUDIT, own_audit

@@ -17,8 +17,8 @@ from temporalio.worker import UnsandboxedWorkflowRunner, Worker
 from replace_etcd.models.janitor import RestoreResult
 from replace_etcd.models.result import ReplacementResult
 from replace_etcd.temporal.encryption import Encryption, data_converter
+from replace_etcd.temporal.names import waits_of
 from replace_etcd.temporal.search_attributes import ALL
-from replace_etcd.temporal.task_queues import waits_of
 from tests.support.clients.binaries import beside_python
 from tests.support.scripted.script import Script
 from workflows.drill_etcd import DrillEtcd

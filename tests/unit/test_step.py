@@ -23,10 +23,9 @@ from replace_etcd.models.errors import (
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.steps import Fence, RunReference, StepInput, StepResult
 from replace_etcd.runs.situations import remedy_to_diagnose
+from replace_etcd.runs.step import options_of, step
 from replace_etcd.runtime import defects
-from replace_etcd.steps.step import options_of, step
-from replace_etcd.temporal.encryption import Encryption, data_converter
-from replace_etcd.temporal.encryption_keys import KeyFile
+from replace_etcd.temporal.encryption import Encryption, KeyFile, data_converter
 from tests.support.scripted.script import TARGET
 from tests.support.temporal.encryption import line
 from tests.support.temporal.step_errors import error_for_temporal

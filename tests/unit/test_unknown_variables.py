@@ -10,8 +10,8 @@ import pytest
 from typer.testing import CliRunner
 
 from replace_etcd.cli import app
-from replace_etcd.installation.unknown_variables import PREFIX, warnings_about
-from replace_etcd.kubernetes.at_gate import GATE_VARIABLE
+from replace_etcd.kubernetes.waits import GATE_VARIABLE
+from replace_etcd.shared_worker.unknown_variables import PREFIX, warnings_about
 from tests.support.repository.documents import PAGES, ROOT
 
 TYPO = {"REPLACE_ETCD_REQUIRE_APPROVALS": "true"}

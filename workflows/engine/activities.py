@@ -14,8 +14,8 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.errors import FINAL
     from replace_etcd.models.request import Limits
     from replace_etcd.models.steps import StepResult
-    from replace_etcd.steps.step import BEFORE_OTHERS, RequestLimit, Timeout, options_of
-    from replace_etcd.temporal.task_queues import waits_of
+    from replace_etcd.runs.step import BEFORE_OTHERS, RequestLimit, Timeout, options_of
+    from replace_etcd.temporal.names import waits_of
 
 HEARTBEAT = timedelta(seconds=10)
 """Temporal retries an attempt that has sent no heartbeat for this long."""

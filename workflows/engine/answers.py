@@ -20,10 +20,9 @@ from workflows.engine.questions import Asker
 
 with workflow.unsafe.imports_passed_through():
     from replace_etcd.models import Input
-    from replace_etcd.models.answers import LET_A_RUN_CONTINUE
+    from replace_etcd.models.answers import HAS_CHANGED, LET_A_RUN_CONTINUE, is_for_another_question
     from replace_etcd.models.audit import EventKind, data_of
     from replace_etcd.models.request import Approval, NodeDown, Resolution
-    from replace_etcd.models.shown_question import HAS_CHANGED, is_for_another_question
     from replace_etcd.runs.web_ui import invalid_answer, invalid_input
 
 LONGEST_NAME, LONGEST_REJECTION = 80, 1000

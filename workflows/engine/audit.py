@@ -18,7 +18,7 @@ from workflows.engine.errors import failure_of
 from workflows.engine.request import EtcdRequest, Request
 
 with workflow.unsafe.imports_passed_through():
-    from activities.audit_log import AuditActivities
+    from activities.engine.audit_log import AuditActivities
     from replace_etcd.models import Input, kinds
     from replace_etcd.models.audit import IN_PARENT, SENT_AS, AuditEvent, EventKind, data_of
     from replace_etcd.models.channel import AS_SIGNAL

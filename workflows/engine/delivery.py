@@ -15,8 +15,8 @@ from workflows.engine.activities import Timeouts, start
 from workflows.engine.format import state_format
 
 with workflow.unsafe.imports_passed_through():
-    from activities.audit_log import AuditActivities
-    from activities.notifications import NotificationActivities
+    from activities.engine.audit_log import AuditActivities
+    from activities.engine.notifications import NotificationActivities
     from replace_etcd.models.audit import AuditEvent
     from replace_etcd.models.errors import ALWAYS_FINAL
     from replace_etcd.models.notice import Notice

@@ -22,8 +22,8 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.phase import Phase
     from replace_etcd.models.request import Approval, NodeDown, Resolution, SignedReason
     from replace_etcd.models.situation import Situation
+    from replace_etcd.runs.answers import Standing, why_untimely
     from replace_etcd.runs.situations import as_reason
-    from replace_etcd.runs.untimely_answers import Standing, why_untimely
 
 APPROVAL = "approval"
 HELD = "resolve"

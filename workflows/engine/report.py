@@ -21,7 +21,7 @@ from workflows.engine.request import EtcdRequest
 from workflows.engine.steps import StepRunner
 
 with workflow.unsafe.imports_passed_through():
-    from activities.runs import RunActivities
+    from activities.engine.runs import RunActivities
     from replace_etcd.models import changed, kinds
     from replace_etcd.models.ending import Refusal, Statement, reason_from
     from replace_etcd.models.errors import ALWAYS_FINAL

@@ -14,7 +14,7 @@ from workflows.engine.audit import AuditTrail
 from workflows.engine.errors import failure_of
 
 with workflow.unsafe.imports_passed_through():
-    from activities.runs import RunActivities
+    from activities.engine.runs import RunActivities
     from replace_etcd.models.phase import Phase
     from replace_etcd.models.request import SignedReason
     from replace_etcd.models.reset import ResetExamined, ResetQuestion

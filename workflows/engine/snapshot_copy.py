@@ -18,7 +18,7 @@ from workflows.engine.report import RunReport
 from workflows.engine.steps import StepRunner
 
 with workflow.unsafe.imports_passed_through():
-    from activities.snapshot import SnapshotActivities as Snapshots
+    from activities.replacement.snapshot import SnapshotActivities as Snapshots
     from replace_etcd.models import changed
     from replace_etcd.models.errors import PreconditionFailed
     from replace_etcd.models.failure import Failure

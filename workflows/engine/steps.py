@@ -31,7 +31,7 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.result import Outcome, Step
     from replace_etcd.models.step_words import doing
     from replace_etcd.models.steps import Fence, LeftInPlace, StepResult
-    from replace_etcd.steps.step import options_of
+    from replace_etcd.runs.step import options_of
     from replace_etcd.temporal.search_attributes import PHASE
 
 

@@ -20,8 +20,7 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.in_words import counted
     from replace_etcd.models.request import Approval, Choice, NodeDown
     from replace_etcd.models.reset import BeforeUpgrade
-    from replace_etcd.runs.answers import question_of
-    from replace_etcd.runs.untimely_answers import Standing, why_untimely
+    from replace_etcd.runs.answers import Standing, question_of, why_untimely
 
 MAX_NAMED_REPLICAS = 20
 

@@ -23,9 +23,9 @@ from workflows.engine.activities import start
 from workflows.engine.errors import failure_of
 
 with workflow.unsafe.imports_passed_through():
-    from activities.etcd_health import SurveyActivities
-    from activities.preflight import PreflightActivities
-    from activities.runs import ReplacementRunActivities as Runs
+    from activities.engine.runs import ReplacementRunActivities as Runs
+    from activities.inspections.etcd_clusters import SurveyActivities
+    from activities.replacement.preflight import PreflightActivities
     from replace_etcd.models import changed, kinds
     from replace_etcd.models.ending import Refusal, reason_from
     from replace_etcd.models.failed_replicas import (
@@ -41,7 +41,6 @@ with workflow.unsafe.imports_passed_through():
         first_reason,
     )
     from replace_etcd.models.failure import Failure
-    from replace_etcd.models.fleet_size import ROOM_FOR_REPLICAS, ROOM_FOR_STEPS, room_for, size_of
     from replace_etcd.models.free_volumes import VolumeDemand, has_room, with_demand
     from replace_etcd.models.notice import WaitReason
     from replace_etcd.models.plan import Plan, Verdict
@@ -52,10 +51,10 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.step_words import doing
     from replace_etcd.models.steps import RunReference
     from replace_etcd.models.survey import Replacement, SurveyedEtcd, SurveyRequest
-    from replace_etcd.runs.approval import not_approved
-    from replace_etcd.runs.replacement_effects import digest_of_effects
+    from replace_etcd.runs.approval import digest_of_effects, not_approved
     from replace_etcd.runs.situations import after
-    from replace_etcd.temporal.admin_clusters import prefix_of
+    from replace_etcd.temporal.names import prefix_of
+    from workflows.fleet.size import ROOM_FOR_REPLICAS, ROOM_FOR_STEPS, room_for, size_of
 
 NO_VOLUME_LEFT = Failure(
     cause="new volume: the free PersistentVolumes that fit its claim are needed by replicas that come first",

@@ -18,10 +18,10 @@ from workflows.recovery.compensations import (
 from workflows.recovery.run import Run, Success
 
 with workflow.unsafe.imports_passed_through():
-    from activities.record import RecoveryRecordActivities as Record
-    from activities.recovery_departed import RecoveryDepartedActivities as Departed
-    from activities.recovery_departed import RecoveryLearnerActivities as Learners
-    from activities.recovery_workloads import RecoveryWorkloadActivities as Workloads
+    from activities.engine.record import RecoveryRecordActivities as Record
+    from activities.recovery.departed import RecoveryDepartedActivities as Departed
+    from activities.recovery.departed import RecoveryLearnerActivities as Learners
+    from activities.recovery.workloads import RecoveryWorkloadActivities as Workloads
     from replace_etcd.models.phase import Phase
     from replace_etcd.recovery.members.plan import addition_of
 

@@ -11,16 +11,16 @@ from temporalio import workflow
 from workflows.recovery.steps import Steps, saga
 
 with workflow.unsafe.imports_passed_through():
-    from activities.record import RecoveryRecordActivities as Record
-    from activities.recovery_data import RecoverySourceActivities as Source
-    from activities.recovery_departed import RecoveryDepartedActivities as Departed
-    from activities.recovery_departed import RecoveryLearnerActivities as Learners
-    from activities.recovery_held_back import RecoveryHeldBackActivities as Pods
-    from activities.recovery_password import RecoveryPasswordActivities as Password
-    from activities.recovery_password import RecoveryPasswordPlanActivities as PasswordPlanning
-    from activities.recovery_workloads import RecoveryWorkloadActivities as Workloads
-    from activities.repair_space import RepairSpaceActivities as Database
-    from activities.repair_template import RepairTemplateActivities as Template
+    from activities.engine.record import RecoveryRecordActivities as Record
+    from activities.recovery.data import RecoverySourceActivities as Source
+    from activities.recovery.departed import RecoveryDepartedActivities as Departed
+    from activities.recovery.departed import RecoveryLearnerActivities as Learners
+    from activities.recovery.held_back import RecoveryHeldBackActivities as Pods
+    from activities.recovery.password import RecoveryPasswordActivities as Password
+    from activities.recovery.password import RecoveryPasswordPlanActivities as PasswordPlanning
+    from activities.recovery.repair_space import RepairSpaceActivities as Database
+    from activities.recovery.repair_template import RepairTemplateActivities as Template
+    from activities.recovery.workloads import RecoveryWorkloadActivities as Workloads
     from replace_etcd.models.result import Outcome
 
 

@@ -5,9 +5,9 @@ from temporalio import workflow
 from workflows.recovery.run import Run, Success
 
 with workflow.unsafe.imports_passed_through():
-    from activities.record import RecoveryRecordActivities as Record
-    from activities.recovery_data import RecoveryDataActivities as Data
-    from activities.recovery_workloads import RecoveryWorkloadActivities as Workloads
+    from activities.engine.record import RecoveryRecordActivities as Record
+    from activities.recovery.data import RecoveryDataActivities as Data
+    from activities.recovery.workloads import RecoveryWorkloadActivities as Workloads
     from replace_etcd.models.phase import Phase
 
 

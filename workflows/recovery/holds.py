@@ -16,8 +16,8 @@ from workflows.engine.questions import RESOLVE
 from workflows.recovery.run import Ended, Run, Success
 
 with workflow.unsafe.imports_passed_through():
-    from activities.record import RecoveryRecordActivities as Record
-    from activities.recovery_cluster import RecoveryMemberActivities as Members
+    from activities.engine.record import RecoveryRecordActivities as Record
+    from activities.recovery.cluster import RecoveryMemberActivities as Members
     from replace_etcd.diagnosis.changes.owners import remedy_to_pause_healers
     from replace_etcd.models import changed
     from replace_etcd.models.ending import Statement, reason_from

@@ -26,20 +26,20 @@ from workflows.recovery.run import Run, Success
 from workflows.recovery.steps import Steps, saga
 
 with workflow.unsafe.imports_passed_through():
-    from activities.recovery_data import RecoveryDataActivities as Data
-    from activities.recovery_held_back import RecoveryHeldBackActivities as Pods
-    from activities.recovery_password import RecoveryPasswordActivities as Password
-    from activities.recovery_peer_urls import RecoveryPeerUrlActivities as PeerUrls
-    from activities.repair_restarts import RepairRestartActivities as Restarts
-    from activities.repair_space import RepairSpaceActivities as Database
+    from activities.recovery.data import RecoveryDataActivities as Data
+    from activities.recovery.held_back import RecoveryHeldBackActivities as Pods
+    from activities.recovery.password import RecoveryPasswordActivities as Password
+    from activities.recovery.peer_urls import RecoveryPeerUrlActivities as PeerUrls
+    from activities.recovery.repair_restarts import RepairRestartActivities as Restarts
+    from activities.recovery.repair_space import RepairSpaceActivities as Database
     from replace_etcd.models.phase import Phase
     from replace_etcd.models.plan import Impact
     from replace_etcd.models.recovery import Procedure, RecoveryTarget
-    from replace_etcd.recovery.held_back.plan import of_start
-    from replace_etcd.recovery.kept_data.plan import of_deletion, of_undo
+    from replace_etcd.recovery.held_back import of_start
+    from replace_etcd.recovery.kept_data import of_deletion, of_undo
     from replace_etcd.recovery.members.plan import of_additions
     from replace_etcd.recovery.password.plan import of_password
-    from replace_etcd.recovery.peer_urls.plan import of_update
+    from replace_etcd.recovery.peer_urls import of_update
     from replace_etcd.recovery.repair.plan import of_repair
     from replace_etcd.recovery.restore.plan import of_restore
 

@@ -30,25 +30,25 @@ from workflows.recovery.holds import hold_until_paused
 from workflows.recovery.run import Run, Success
 
 with workflow.unsafe.imports_passed_through():
-    from activities.record import RecoveryRecordActivities as Record
-    from activities.recovery_data import RecoverySourceActivities as Source
-    from activities.recovery_departed import RecoveryDepartedActivities as Departed
-    from activities.recovery_held_back import RecoveryHeldBackActivities as Pods
-    from activities.recovery_plan import RepairPlanActivities as Planning
-    from activities.recovery_workloads import RecoveryWorkloadActivities as Workloads
-    from activities.repair_restarts import RepairRestartActivities as Members
-    from activities.repair_space import RepairSpaceActivities as Database
-    from activities.repair_template import RepairTemplateActivities as Template
+    from activities.engine.record import RecoveryRecordActivities as Record
+    from activities.recovery.data import RecoverySourceActivities as Source
+    from activities.recovery.departed import RecoveryDepartedActivities as Departed
+    from activities.recovery.held_back import RecoveryHeldBackActivities as Pods
+    from activities.recovery.planning import RepairPlanActivities as Planning
+    from activities.recovery.repair_restarts import RepairRestartActivities as Members
+    from activities.recovery.repair_space import RepairSpaceActivities as Database
+    from activities.recovery.repair_template import RepairTemplateActivities as Template
+    from activities.recovery.workloads import RecoveryWorkloadActivities as Workloads
     from replace_etcd.diagnosis.changes.quota import FULL, in_mebibytes
     from replace_etcd.diagnosis.repair.alarms import remedy_for_live_data, why_alarm_may_return
-    from replace_etcd.kubernetes.shapes.edit_words import changes_in_words
+    from replace_etcd.kubernetes.shapes.template_edits import changes_in_words
     from replace_etcd.models import changed
     from replace_etcd.models.ending import Refusal
     from replace_etcd.models.errors import ChangeReverted, NoProgress, NotPaused
     from replace_etcd.models.failure import Failure
     from replace_etcd.models.phase import Phase
+    from replace_etcd.models.recovery_steps import Defragmented, Restarted
     from replace_etcd.models.repair import Edit, Space
-    from replace_etcd.models.repair_steps import Defragmented, Restarted
     from replace_etcd.recovery.repair.plan import repair_in
     from replace_etcd.runs.situations import ANOTHER_PROBLEM
 

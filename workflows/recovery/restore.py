@@ -30,13 +30,13 @@ from workflows.recovery.run import Run, Success
 from workflows.recovery.steps import Steps, saga
 
 with workflow.unsafe.imports_passed_through():
-    from activities.record import RecoveryRecordActivities as Record
-    from activities.recovery_cluster import RecoveryMemberActivities as Members
-    from activities.recovery_cluster import RecoveryVerificationActivities as Verification
-    from activities.recovery_data import RecoveryDataActivities as Data
-    from activities.recovery_data import RecoverySourceActivities as Source
-    from activities.recovery_peer_urls import RecoveryPeerUrlActivities as PeerUrls
-    from activities.recovery_workloads import RecoveryWorkloadActivities as Workloads
+    from activities.engine.record import RecoveryRecordActivities as Record
+    from activities.recovery.cluster import RecoveryMemberActivities as Members
+    from activities.recovery.cluster import RecoveryVerificationActivities as Verification
+    from activities.recovery.data import RecoveryDataActivities as Data
+    from activities.recovery.data import RecoverySourceActivities as Source
+    from activities.recovery.peer_urls import RecoveryPeerUrlActivities as PeerUrls
+    from activities.recovery.workloads import RecoveryWorkloadActivities as Workloads
     from replace_etcd.models.errors import NotPaused, PreconditionFailed
     from replace_etcd.models.etcd_diagnosis import Trait
     from replace_etcd.models.failure import Failure

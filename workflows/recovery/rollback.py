@@ -18,7 +18,7 @@ from workflows.recovery.run import LEFT_SWITCHED, Ended, Run, Success
 from workflows.recovery.steps import Steps
 
 with workflow.unsafe.imports_passed_through():
-    from activities.record import RecoveryRecordActivities as Record
+    from activities.engine.record import RecoveryRecordActivities as Record
     from replace_etcd.models import changed
     from replace_etcd.models.ending import Restoration, Statement, reason_from
     from replace_etcd.models.janitor import RecoveryTakenOver

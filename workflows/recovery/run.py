@@ -15,7 +15,7 @@ from workflows.recovery.steps import Steps
 
 with workflow.unsafe.imports_passed_through():
     from replace_etcd.diagnosis.changes.owners import PAUSE, remedies_to_resume
-    from replace_etcd.models import changed, writes
+    from replace_etcd.models import account, changed
     from replace_etcd.models.ending import Statement, reason_from
     from replace_etcd.models.failure import Failure
     from replace_etcd.models.phase import Phase
@@ -173,8 +173,8 @@ class Run(BaseRun[RecoveryRequest, Steps, Report]):
             return
         voters = self.target.voters
         states = dict.fromkeys(failed, "does not serve")
-        last_seen = last.writes if last else writes.UNKNOWN
-        found = writes.TRIED if has_written else last_seen
+        last_seen = last.writes if last else account.UNKNOWN
+        found = account.TRIED if has_written else last_seen
         etcd = EtcdNow(voters=voters, healthy=voters - len(failed), failed=states, writes=found)
         self.steps.journal.note_health(etcd)
 

@@ -21,10 +21,10 @@ from workflows.recovery.run import Ended, Run, Success
 from workflows.recovery.steps import Steps, saga
 
 with workflow.unsafe.imports_passed_through():
-    from activities.record import RecoveryRecordActivities as Record
-    from activities.recovery_password import RecoveryPasswordActivities as Password
-    from activities.recovery_password import RecoveryPasswordPlanActivities as Planning
-    from activities.recovery_workloads import RecoveryWorkloadActivities as Workloads
+    from activities.engine.record import RecoveryRecordActivities as Record
+    from activities.recovery.password import RecoveryPasswordActivities as Password
+    from activities.recovery.password import RecoveryPasswordPlanActivities as Planning
+    from activities.recovery.workloads import RecoveryWorkloadActivities as Workloads
     from replace_etcd.models import changed
     from replace_etcd.models.failure import Failure
     from replace_etcd.models.phase import Phase

@@ -14,10 +14,10 @@ from workflows.recovery.compensations import (
 from workflows.recovery.run import Ended, Run, Success
 
 with workflow.unsafe.imports_passed_through():
-    from activities.record import RecoveryRecordActivities as Record
-    from activities.recovery_data import RecoverySourceActivities as Source
-    from activities.recovery_held_back import RecoveryHeldBackActivities as Pods
-    from activities.recovery_workloads import RecoveryWorkloadActivities as Workloads
+    from activities.engine.record import RecoveryRecordActivities as Record
+    from activities.recovery.data import RecoverySourceActivities as Source
+    from activities.recovery.held_back import RecoveryHeldBackActivities as Pods
+    from activities.recovery.workloads import RecoveryWorkloadActivities as Workloads
     from replace_etcd.models.phase import Phase
     from replace_etcd.models.result import Outcome
     from replace_etcd.runs.situations import ANOTHER_PROBLEM

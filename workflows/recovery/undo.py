@@ -10,10 +10,10 @@ from workflows.recovery.holds import with_holds
 from workflows.recovery.run import Ended, Run, Success
 
 with workflow.unsafe.imports_passed_through():
-    from activities.record import RecoveryRecordActivities as Record
-    from activities.recovery_data import RecoveryDataActivities as Data
-    from activities.recovery_data import RecoverySourceActivities as Source
-    from activities.recovery_workloads import RecoveryWorkloadActivities as Workloads
+    from activities.engine.record import RecoveryRecordActivities as Record
+    from activities.recovery.data import RecoveryDataActivities as Data
+    from activities.recovery.data import RecoverySourceActivities as Source
+    from activities.recovery.workloads import RecoveryWorkloadActivities as Workloads
     from replace_etcd.models.failure import Failure
     from replace_etcd.models.phase import Phase
     from replace_etcd.models.result import Outcome

@@ -12,8 +12,8 @@ from workflows.recovery.compensations import delete_recovery_record
 from workflows.recovery.run import Run, Success
 
 with workflow.unsafe.imports_passed_through():
-    from activities.record import RecoveryRecordActivities as Record
-    from activities.recovery_peer_urls import RecoveryPeerUrlActivities as PeerUrls
+    from activities.engine.record import RecoveryRecordActivities as Record
+    from activities.recovery.peer_urls import RecoveryPeerUrlActivities as PeerUrls
     from replace_etcd.models.phase import Phase
 
 

@@ -14,11 +14,11 @@ from workflows.engine.saga import Compensation, roll_back
 from workflows.replacement.steps import Steps, saga
 
 with workflow.unsafe.imports_passed_through():
-    from activities.dead_node import DeadNodeActivities as DeadNode
-    from activities.new_volume import NewVolumeActivities as NewVolume
-    from activities.node import NodeActivities as Node
-    from activities.record import RecordActivities as Record
-    from activities.utility_pod import UtilityPodActivities as Utility
+    from activities.engine.record import RecordActivities as Record
+    from activities.replacement.dead_node import DeadNodeActivities as DeadNode
+    from activities.replacement.new_volume import NewVolumeActivities as NewVolume
+    from activities.replacement.node import NodeActivities as Node
+    from activities.replacement.utility_pod import UtilityPodActivities as Utility
     from replace_etcd.models.failure import Failure
     from replace_etcd.models.plan import Backup
     from replace_etcd.models.request import Procedure

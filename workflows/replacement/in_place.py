@@ -25,13 +25,13 @@ from workflows.replacement.run import Run
 from workflows.replacement.steps import Steps, saga
 
 with workflow.unsafe.imports_passed_through():
-    from activities.data_directory import DataDirectoryActivities as Data
-    from activities.etcd_members import EtcdMemberActivities as Members
-    from activities.in_place import InPlaceActivities as InPlace
-    from activities.learner_pod import LearnerPodActivities as LearnerPod
-    from activities.record import RecordActivities as Record
-    from activities.utility_pod import UtilityPodActivities as Utility
-    from activities.verification import VerificationActivities as Verification
+    from activities.engine.record import RecordActivities as Record
+    from activities.replacement.data_directory import DataDirectoryActivities as Data
+    from activities.replacement.etcd_members import EtcdMemberActivities as Members
+    from activities.replacement.in_place import InPlaceActivities as InPlace
+    from activities.replacement.learner_pod import LearnerPodActivities as LearnerPod
+    from activities.replacement.utility_pod import UtilityPodActivities as Utility
+    from activities.replacement.verification import VerificationActivities as Verification
     from replace_etcd.models.failure import Failure
     from replace_etcd.models.phase import Phase
 

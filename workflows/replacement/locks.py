@@ -14,10 +14,10 @@ from workflows.replacement.planning import plan_again
 from workflows.replacement.run import Run, todo_after
 
 with workflow.unsafe.imports_passed_through():
-    from activities.etcd_members import EtcdMemberActivities as Members
-    from activities.new_volume import NewVolumeActivities as NewVolume
-    from activities.node import NodeActivities as Node
-    from activities.record import RecordActivities as Record
+    from activities.engine.record import RecordActivities as Record
+    from activities.replacement.etcd_members import EtcdMemberActivities as Members
+    from activities.replacement.new_volume import NewVolumeActivities as NewVolume
+    from activities.replacement.node import NodeActivities as Node
     from replace_etcd.models.phase import Phase
     from replace_etcd.models.plan import Resume
     from replace_etcd.models.request import PdbMode

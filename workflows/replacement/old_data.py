@@ -10,8 +10,8 @@ from temporalio import workflow
 from workflows.replacement.run import Run
 
 with workflow.unsafe.imports_passed_through():
-    from activities.data_directory import OldDataActivities as OldData
-    from activities.verification import VerificationActivities as Verification
+    from activities.replacement.data_directory import OldDataActivities as OldData
+    from activities.replacement.verification import VerificationActivities as Verification
     from replace_etcd.models.large_database import is_hashed_quickly
 
 

@@ -19,7 +19,7 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.reason import truncated
     from replace_etcd.models.request import NodeDown
     from replace_etcd.models.target import ReplacementTarget
-    from replace_etcd.runs.replacement_effects import digest_of_effects
+    from replace_etcd.runs.approval import digest_of_effects
 
 MAX_REASON_LENGTH = 1000
 """A reason is cut to this many characters before it is sent in a signal."""

@@ -13,16 +13,16 @@ from workflows.replacement.planning import plan_again
 from workflows.replacement.run import Run
 
 with workflow.unsafe.imports_passed_through():
-    from activities.data_directory import DataDirectoryActivities as Data
-    from activities.dead_node import VolumeClaimActivities as Volume
-    from activities.etcd_members import EtcdMemberActivities as Members
-    from activities.new_volume import NewVolumeActivities as NewVolume
-    from activities.node import NodeActivities as Node
-    from activities.pod_disruption_budget import PodDisruptionBudgetActivities as Budget
-    from activities.replica_pod import ReplicaPodActivities as ReplicaPod
-    from activities.snapshot import SnapshotActivities as Snapshots
-    from activities.stateful_set import StatefulSetActivities as Template
-    from activities.utility_pod import UtilityPodActivities as Utility
+    from activities.replacement.data_directory import DataDirectoryActivities as Data
+    from activities.replacement.dead_node import VolumeClaimActivities as Volume
+    from activities.replacement.etcd_members import EtcdMemberActivities as Members
+    from activities.replacement.new_volume import NewVolumeActivities as NewVolume
+    from activities.replacement.node import NodeActivities as Node
+    from activities.replacement.pod_disruption_budget import PodDisruptionBudgetActivities as Budget
+    from activities.replacement.replica_pod import ReplicaPodActivities as ReplicaPod
+    from activities.replacement.snapshot import SnapshotActivities as Snapshots
+    from activities.replacement.stateful_set import StatefulSetActivities as Template
+    from activities.replacement.utility_pod import UtilityPodActivities as Utility
     from replace_etcd.models.errors import SnapshotGone
     from replace_etcd.models.phase import Phase
     from replace_etcd.models.steps import MemberRemoved

@@ -24,10 +24,10 @@ from workflows.replacement.report import Report
 from workflows.replacement.steps import Steps
 
 with workflow.unsafe.imports_passed_through():
-    from activities.dead_node import DeadNodeActivities as DeadNode
-    from activities.etcd_members import EtcdMemberActivities as Members
-    from activities.record import RecordActivities as Record
-    from activities.stateful_set import HoldActivities as Hold
+    from activities.engine.record import RecordActivities as Record
+    from activities.replacement.dead_node import DeadNodeActivities as DeadNode
+    from activities.replacement.etcd_members import EtcdMemberActivities as Members
+    from activities.replacement.stateful_set import HoldActivities as Hold
     from replace_etcd.models.ending import Statement, reason_from
     from replace_etcd.models.failure import Failure
     from replace_etcd.models.notice import WaitReason

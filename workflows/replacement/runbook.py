@@ -33,16 +33,16 @@ from workflows.replacement.run import Run
 from workflows.replacement.steps import Steps, saga
 
 with workflow.unsafe.imports_passed_through():
-    from activities.data_directory import DataDirectoryActivities as Data
-    from activities.etcd_members import EtcdMemberActivities as Members
-    from activities.node import NodeActivities as Node
-    from activities.pod_disruption_budget import PodDisruptionBudgetActivities as Budget
-    from activities.record import RecordActivities as Record
-    from activities.replica_pod import ReplicaPodActivities as ReplicaPod
-    from activities.restart import RestartActivities as Restart
-    from activities.stateful_set import StatefulSetActivities as Template
-    from activities.utility_pod import UtilityPodActivities as Utility
-    from activities.verification import VerificationActivities as Verification
+    from activities.engine.record import RecordActivities as Record
+    from activities.replacement.data_directory import DataDirectoryActivities as Data
+    from activities.replacement.etcd_members import EtcdMemberActivities as Members
+    from activities.replacement.node import NodeActivities as Node
+    from activities.replacement.pod_disruption_budget import PodDisruptionBudgetActivities as Budget
+    from activities.replacement.replica_pod import ReplicaPodActivities as ReplicaPod
+    from activities.replacement.restart import RestartActivities as Restart
+    from activities.replacement.stateful_set import StatefulSetActivities as Template
+    from activities.replacement.utility_pod import UtilityPodActivities as Utility
+    from activities.replacement.verification import VerificationActivities as Verification
     from replace_etcd.models.failure import Failure
     from replace_etcd.models.phase import Phase
 

@@ -19,8 +19,8 @@ from workflows.engine.errors import Halted, failure_of
 from workflows.replacement.run import Run
 
 with workflow.unsafe.imports_passed_through():
-    from activities.node import NodeActivities as Node
-    from activities.whole_etcd import WholeEtcdActivities as WholeEtcd
+    from activities.replacement.node import NodeActivities as Node
+    from activities.replacement.whole_etcd import WholeEtcdActivities as WholeEtcd
     from replace_etcd.models.errors import ALWAYS_FINAL
     from replace_etcd.models.janitor import Search
     from replace_etcd.models.result import Outcome

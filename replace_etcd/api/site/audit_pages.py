@@ -19,7 +19,7 @@ from replace_etcd.api.problems import Problem
 from replace_etcd.api.replacement_routes import ListQuery
 from replace_etcd.api.services import InjectedServices, Services
 from replace_etcd.api.site.forms import validated
-from replace_etcd.api.site.refused_runs import states_of_refused
+from replace_etcd.api.site.listed_runs import states_of_refused
 from replace_etcd.api.site.render import HEADERS, page, wants_page
 from replace_etcd.api.site.run_pages import PageId
 from replace_etcd.audit.page import contents_of, replacement_page

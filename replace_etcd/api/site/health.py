@@ -14,7 +14,7 @@ from replace_etcd.api.authentication import Reader, Starter
 from replace_etcd.api.etcd_cluster_routes import SurveyQuery, survey
 from replace_etcd.api.problems import Problem, unexpected
 from replace_etcd.api.services import InjectedServices, Services, temporal_errors
-from replace_etcd.api.site import open_runs
+from replace_etcd.api.site import listed_runs
 from replace_etcd.api.site.forms import SessionForm, validated, why_of
 from replace_etcd.api.site.render import page, redirect
 from replace_etcd.audit.views import ReplacementView
@@ -42,7 +42,7 @@ async def survey_page(
     )
     surveyed = await survey(chosen, query)
     async with temporal_errors():
-        by_etcd = await open_runs.by_etcd(chosen, await open_runs.running_in(chosen))
+        by_etcd = await listed_runs.by_etcd(chosen, await listed_runs.running_in(chosen))
     return page(
         request,
         "etcd_clusters.html",

@@ -13,12 +13,13 @@ from fastapi import APIRouter, Request, Response
 from temporalio.client import WorkflowExecution
 from temporalio.service import RPCError
 
-from replace_etcd.api import incidents
+from replace_etcd.api import alerts
 from replace_etcd.api.authentication import Reader
+from replace_etcd.api.probes import UNWRITTEN, has_unwritten_events
 from replace_etcd.api.problems import Problem
 from replace_etcd.api.services import InjectedServices, Services, temporal_errors
-from replace_etcd.api.site import open_runs, render
-from replace_etcd.api.site.refused_runs import states_of_refused
+from replace_etcd.api.site import listed_runs, render
+from replace_etcd.api.site.listed_runs import states_of_refused
 from replace_etcd.audit.store import AuditStore, AuditUnavailable
 from replace_etcd.audit.views import Filters, ReplacementView, details_of, in_words
 from replace_etcd.audit.year import BAD, GOOD
@@ -33,7 +34,6 @@ from replace_etcd.runs.advice import NEEDS, instead_of_replacement
 from replace_etcd.runs.answers import APPROVAL, question_of
 from replace_etcd.runs.view import title_of
 from replace_etcd.temporal import replacements, search_attributes
-from replace_etcd.temporal.unwritten_events import UNWRITTEN, has_unwritten_events
 from replace_etcd.temporal.upgrades import audited_as
 
 MOST_QUERIES = 20
@@ -59,7 +59,7 @@ class Need:
     tone: str
     since: datetime | None = None
     why: str = ""
-    offered_for: open_runs.Etcd | None = None
+    offered_for: listed_runs.Etcd | None = None
     """For a plan, its etcd. The plan needs nobody while that etcd has an open run."""
 
 
@@ -72,7 +72,7 @@ class Runs:
     """The state of each running run, by its id."""
     recent: list[ReplacementView] | None = None
     problems: list[str] = field(default_factory=list)
-    open: dict[open_runs.Etcd, open_runs.OpenRun] = field(default_factory=dict)
+    open: dict[listed_runs.Etcd, listed_runs.OpenRun] = field(default_factory=dict)
     with_plans: list[ReplacementView] = field(default_factory=list)
     """The recent runs including plans, because the end of an alert's plan also makes a survey outdated."""
     refused: dict[str, str] = field(default_factory=dict)
@@ -122,21 +122,21 @@ async def _note_unwritten_events(runs: Runs, served: list[Services]) -> None:
 
 async def _add_running(runs: Runs, services: Services) -> None:
     """Add the runs of one admin cluster that wait for an answer, or for a worker."""
-    running = await open_runs.running_in(services)
-    runs.running |= {await audited_as(services.client, run): open_runs.state_of(run) for run in running}
+    running = await listed_runs.running_in(services)
+    runs.running |= {await audited_as(services.client, run): listed_runs.state_of(run) for run in running}
     if running and not await replacements.has_worker(services.client, services.task_queue):
         why = str(replacements.no_worker(services.task_queue))
         runs.needs += [
             Need(run.run_id, _title(run, services), "no worker", "bad", why=why) for run in running
         ]
-        runs.open.update(await open_runs.by_etcd(services, running, has_worker=False))
+        runs.open.update(await listed_runs.by_etcd(services, running, has_worker=False))
         return
     # A fleet does not publish its phase, so only its query tells whether it waits.
     fleets = [run for run in running if kinds.of_type(run.workflow_type).has_children]
     waiting = [run for run in running if _phase(run) in WAITING]
     needs, by_etcd = await asyncio.gather(
         asyncio.gather(*(_ask(run, services) for run in (*fleets, *waiting[:MOST_QUERIES]))),
-        open_runs.by_etcd(services, running),
+        listed_runs.by_etcd(services, running),
     )
     runs.open |= by_etcd
     runs.needs += [*filter(None, needs), *(_by_phase(run, services) for run in waiting[MOST_QUERIES:])]
@@ -241,7 +241,7 @@ def _of_plan(events: Sequence[AuditEvent]) -> list[Need]:
     details = details_of(events)
     view = details.replacement
     plan = details.plan
-    if any(map(incidents.ends_incident, events)) or (plan and plan.needs_no_replacement):
+    if any(map(alerts.ends_incident, events)) or (plan and plan.needs_no_replacement):
         return []
     state, tone = ("ready to start", "open") if view.outcome is Outcome.PLANNED else ("plan refused", "bad")
     if action := instead_of_replacement(view.outcome, plan):

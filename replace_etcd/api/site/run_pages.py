@@ -13,11 +13,11 @@ from replace_etcd.api.idempotent_start import Key
 from replace_etcd.api.problems import Problem
 from replace_etcd.api.replacement_routes import AdminCluster, PathId, id_in_admin_cluster
 from replace_etcd.api.services import InjectedServices, Services
-from replace_etcd.api.site import buttons, offers
+from replace_etcd.api.site import buttons
 from replace_etcd.api.site.forms import SessionForm, validated, why_of
 from replace_etcd.api.site.render import page, redirect
 from replace_etcd.api.tokens import Role
-from replace_etcd.models.shown_question import question_id
+from replace_etcd.models.answers import question_id
 from replace_etcd.runs.view import FoundRun
 from replace_etcd.temporal import replacements
 
@@ -69,7 +69,7 @@ async def start(
         raise Problem(422, "invalid-input", "after: is not the id of a run")
     try:
         plan = await lookup.show(services, id)
-        wanted = _request(await offers.offer_of(services, plan), after, caller, why_of(form))
+        wanted = _request(await buttons.offer_of(services, plan), after, caller, why_of(form))
         key = Key(f"plan/{plan.found.run_id}/after/{after}", "plan", plan.found.run_id)
         started = await idempotent_start.start(services.of(plan.view.admin_cluster), wanted, caller, key)
     except Problem as problem:
@@ -78,7 +78,7 @@ async def start(
 
 
 def _request(
-    offer: offers.Offer | None, after: str, caller: Caller, why: dict[str, str]
+    offer: buttons.Offer | None, after: str, caller: Caller, why: dict[str, str]
 ) -> replacements.Request:
     """The offer's request with what the person has typed; 409 if the page is outdated."""
     if offer is None:
@@ -112,7 +112,7 @@ async def _page(
         buttons=buttons.buttons_of(run, caller),
         whose_answer=buttons.whose_answer(run),
         question=question_id(run.progress.deadline),
-        offer=await offers.offer_of(services, run),
+        offer=await buttons.offer_of(services, run),
         cannot_start=buttons.missing_role(caller, Role.START),
         in_web_ui=_address_in_web_ui(services, run.found),
         problem=problem,

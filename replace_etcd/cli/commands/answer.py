@@ -26,7 +26,7 @@ from replace_etcd.runs.answers import about_run, command
 from replace_etcd.temporal import any_id, replacements, requirements, stalls
 
 if TYPE_CHECKING:
-    from replace_etcd.local.session import Session
+    from replace_etcd.cli.local.session import Session
 
 SLOW_DETACH = (
     "a network volume leaves the node only after six minutes, unless the node has the taint"

@@ -14,10 +14,10 @@ from replace_etcd.api.settings import ApiSettings
 from replace_etcd.cli.exits import Exit, print_message
 from replace_etcd.cli.options import with_service_options
 from replace_etcd.cli.render.help import App
-from replace_etcd.installation import unknown_variables
 from replace_etcd.models.invalid import invalid_setting
 from replace_etcd.runtime import logs
 from replace_etcd.settings import Settings
+from replace_etcd.shared_worker import unknown_variables
 from replace_etcd.temporal import service
 
 PREFIX = "REPLACE_ETCD_API_"

@@ -16,28 +16,33 @@ from sqlalchemy import make_url
 
 from replace_etcd.audit import history_import, schema, undelivered
 from replace_etcd.audit.chain import Row
-from replace_etcd.audit.drill_views import DrillDetails, DrillPage
 from replace_etcd.audit.page import replacement_page
 from replace_etcd.audit.queries import StoredRun
 from replace_etcd.audit.spreadsheet import BYTE_ORDER_MARK, write_csv
 from replace_etcd.audit.store import AuditStore, AuditUnavailable, BadCursor
 from replace_etcd.audit.summary import with_summary
-from replace_etcd.audit.views import Filters
+from replace_etcd.audit.views import DrillDetails, DrillPage, Filters
 from replace_etcd.audit.year import year_of
 from replace_etcd.cli import connection, invocation, requests
 from replace_etcd.cli.console import print_plain
 from replace_etcd.cli.context_namespace import say_which_namespace
 from replace_etcd.cli.exits import CliError, Exit, async_command, print_message
 from replace_etcd.cli.options import AsJson, OutcomeName, Since, Text, Until, with_admin_cluster
-from replace_etcd.cli.render.audit import print_details, print_page, print_verification, print_year
-from replace_etcd.cli.render.audit_of_drills import print_drill_details, print_drills
+from replace_etcd.cli.render.audit import (
+    print_details,
+    print_drill_details,
+    print_drills,
+    print_page,
+    print_verification,
+    print_year,
+)
 from replace_etcd.cli.render.help import App
 from replace_etcd.cli.render.text import print_json
 from replace_etcd.models import kinds
 from replace_etcd.models.commands import ours
 from replace_etcd.models.in_words import counted
 from replace_etcd.runtime.control_characters import escaped_json
-from replace_etcd.runtime.text_file import HISTORY_LIMIT, read_text, why_unreadable
+from replace_etcd.runtime.files import HISTORY_LIMIT, read_text, why_unreadable
 from replace_etcd.runtime.waiting import waiting_for
 from replace_etcd.temporal import replacements
 from replace_etcd.temporal.encryption import Encryption

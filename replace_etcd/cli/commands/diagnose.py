@@ -13,14 +13,14 @@ from replace_etcd.cli.console import new_console
 from replace_etcd.cli.exits import CliError, Exit, async_command, print_message
 from replace_etcd.cli.render.diagnose import as_json_text, print_diagnosed
 from replace_etcd.cli.render.text import lines_of_remedy, print_json, print_lines
-from replace_etcd.models.diagnosed import Diagnosed, State
+from replace_etcd.diagnosis.survey.diagnosed import Diagnosed, State
+from replace_etcd.diagnosis.survey.direct import NoKubeconfig, survey_directly
 from replace_etcd.models.internal import without_internal_fields
 from replace_etcd.models.invalid import invalid_setting
 from replace_etcd.models.large_database import FullComparison
 from replace_etcd.models.survey import SurveyRequest
-from replace_etcd.preflight.template import describe
+from replace_etcd.replacement.preflight.template import describe
 from replace_etcd.settings import Settings
-from replace_etcd.survey.direct import NoKubeconfig, survey_directly
 from replace_etcd.version import __version__
 
 

@@ -41,7 +41,7 @@ from replace_etcd.temporal import any_id, replacements, stalls
 from replace_etcd.temporal.search_attributes import FAILED_REPLICA
 
 if TYPE_CHECKING:
-    from replace_etcd.local.session import Session
+    from replace_etcd.cli.local.session import Session
 
 Run = WorkflowHandle[Any, Any]
 ONLY_FOR_THE_AUDIT = {"requested_by", "incident", "reason", "require_approval", "take_over"}

@@ -146,7 +146,7 @@ async def _show_run_elsewhere(client: Client, name: str, *, as_json: bool, is_kn
 
 
 async def _read_with_kubeconfig(namespace: str, besides: Client | None) -> UnfinishedRun | None:
-    from replace_etcd.survey.direct import NoKubeconfig, unfinished_directly  # noqa: PLC0415 - slow to import
+    from replace_etcd.diagnosis.survey.direct import NoKubeconfig, unfinished_directly  # noqa: PLC0415 - slow to import
 
     try:
         kubeconfig = os.environ.get("KUBECONFIG")

@@ -22,7 +22,7 @@ from replace_etcd.models.janitor import (
 from replace_etcd.models.reason import abridged
 from replace_etcd.runtime.waiting import waiting_for
 from replace_etcd.temporal import replacements
-from replace_etcd.temporal.admin_clusters import prefix_of
+from replace_etcd.temporal.names import prefix_of
 
 Handle = WorkflowHandle[Any, Any]
 REFUSALS = {

@@ -10,9 +10,19 @@ from rich.text import Text
 from replace_etcd.audit.chain import Verification
 from replace_etcd.audit.summary import summary_of
 from replace_etcd.audit.timeline import lasted
-from replace_etcd.audit.views import NOT_RECORDED, Page, RecordedPlan, ReplacementDetails, ReplacementView
+from replace_etcd.audit.views import (
+    NOT_RECORDED,
+    DrillDetails,
+    DrillPage,
+    DrillView,
+    Page,
+    RecordedPlan,
+    ReplacementDetails,
+    ReplacementView,
+)
 from replace_etcd.audit.year import Year
 from replace_etcd.cli.console import new_console
+from replace_etcd.cli.render.drill import print_drill
 from replace_etcd.cli.render.text import (
     lines_of_failure,
     print_account,
@@ -21,7 +31,7 @@ from replace_etcd.cli.render.text import (
 )
 from replace_etcd.models.account import account_of, with_new_member
 from replace_etcd.models.audit import ANSWERS, AuditEvent, EventKind
-from replace_etcd.models.channel import provenance_of
+from replace_etcd.models.channel import on_behalf, provenance_of
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.in_words import counted
 from replace_etcd.models.overview import changes_of
@@ -219,3 +229,38 @@ def print_verification(found: Verification) -> None:
     verdict = counted(len(found.problems), "problem") if found.problems else "the chain is intact"
     console.print(f"{counted(found.runs, 'run')}, {counted(found.events, 'event')}: {verdict}", markup=False)
     console.print(f"head {found.head}", markup=False)
+
+
+# The text that `audit list --drills` prints, and `audit show` for a drill.
+
+
+def print_drills(page: DrillPage) -> None:
+    """Print two lines for each drill."""
+    console = new_console()
+    table = Table.grid(Column(no_wrap=True), Column(overflow="fold"), padding=(0, 2))
+    for drill in page.items:
+        started = f"{drill.started_at:%Y-%m-%d %H:%M}\n{drill.run_id[:SHORT_ID]}"
+        table.add_row(started, Text(f"{drill.subject}: {drill.state}\n{_who_has_drilled(drill)}"))
+    console.print(table if page.items else "no drill in the audit matches")
+    if page.next_cursor:
+        console.print(f"next page: --cursor {page.items[-1].run_id}", markup=False)
+
+
+def print_drill_details(drill: DrillDetails) -> None:
+    """Print who has requested the drill, and its result as the command `drill` has printed it."""
+    console = new_console()
+    print_prose(console, f"{drill.subject}: {drill.state}, {_who_has_drilled(drill)}")
+    print_prose(console, f"{drill.workflow_id}, run {drill.run_id}")
+    print_prose(console, f"started at {drill.started_at:%Y-%m-%d %H:%M:%S} UTC")
+    if drill.request_reason:
+        print_prose(console, f"reason of the request: {drill.request_reason}")
+    if drill.result:
+        console.print()
+        print_drill(console, drill.result, verbose=False)
+
+
+def _who_has_drilled(drill: DrillView) -> str:
+    trust = "name verified by a token" if drill.requester_verified else "name only stated"
+    named = f"{drill.requested_by} ({trust}{on_behalf(drill.stated_requester)})"
+    incident = f"{drill.incident}, " if drill.incident else ""
+    return f"{incident}requested by {named if drill.requested_by else f'somebody ({NOT_RECORDED})'}"

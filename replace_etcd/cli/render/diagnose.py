@@ -13,9 +13,9 @@ import typer
 
 from replace_etcd.cli.wording import line_of, spelled, with_spelled_commands
 from replace_etcd.diagnosis.advice.whose_data import uses_of_kept_data
+from replace_etcd.diagnosis.survey.diagnosed import Diagnosed, DiagnosedEtcd, DiagnosedMember, State
 from replace_etcd.models.advice_text import printable
 from replace_etcd.models.commands import ours
-from replace_etcd.models.diagnosed import Diagnosed, DiagnosedEtcd, DiagnosedMember, State
 from replace_etcd.models.etcd_diagnosis import Statement
 from replace_etcd.models.in_words import capitalized, counted, size_in_words
 from replace_etcd.models.kept_data import kept_line

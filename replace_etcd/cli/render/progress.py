@@ -31,12 +31,12 @@ from replace_etcd.models import kinds
 from replace_etcd.models.account import account_of
 from replace_etcd.models.advice_text import printable
 from replace_etcd.models.failure import Failure
+from replace_etcd.models.heartbeat import TransferProgress
 from replace_etcd.models.kinds import phases_of
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.result import Progress, Step, one_line
 from replace_etcd.models.situation import Situation
 from replace_etcd.models.step_words import STEP_WORDS, doing
-from replace_etcd.models.transfer import TransferProgress
 from replace_etcd.runs.answers import APPROVAL, command, question_of, with_token
 from replace_etcd.runs.view import without_brief_retry
 from replace_etcd.runtime.waiting import REPEAT_SECONDS, reported_by

@@ -3,10 +3,10 @@
 from collections.abc import Mapping, Sequence
 from typing import Any, Protocol
 
+from replace_etcd.diagnosis.observation.value import Unread
 from replace_etcd.models.etcd_diagnosis import EtcdDiagnosis, Statement
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.in_words import enumerated, number_in_words
-from replace_etcd.observation.value import Unread
 
 
 class Described(Protocol):

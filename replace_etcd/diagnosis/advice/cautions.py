@@ -7,15 +7,15 @@ from replace_etcd.diagnosis.changes.safe_start import has_option, pods_with_opti
 from replace_etcd.diagnosis.evidence.hooks import REMOVES, harm_of_hook
 from replace_etcd.diagnosis.evidence.pod import seconds_since_exit
 from replace_etcd.diagnosis.evidence.pod_deletion import waits_in_order
+from replace_etcd.diagnosis.observation.value import Observation
 from replace_etcd.diagnosis.repair import service
 from replace_etcd.kubernetes.edits.halted_rollout import SUSPENDED, has_unreadable_note
 from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.kubernetes.shapes import probes
+from replace_etcd.kubernetes.shapes.charts import DELETES, VARIABLE, may_be_on
 from replace_etcd.kubernetes.shapes.data_directory import data_ends_with_pod
-from replace_etcd.kubernetes.shapes.disaster_recovery import DELETES, VARIABLE, may_be_on
 from replace_etcd.kubernetes.shapes.known_shapes import has_start_scripts
 from replace_etcd.models.in_words import as_sentence
-from replace_etcd.observation.value import Observation
 
 WOULD_NOT = "etcd would not come back by itself after a restart of all pods"
 IN_BRIEF = f"{WOULD_NOT}. --verbose says why."

@@ -17,6 +17,7 @@ from replace_etcd.diagnosis.changes.template_proof import repair_of_unproved_tem
 from replace_etcd.diagnosis.evidence.pod import Finding, Mark
 from replace_etcd.diagnosis.evidence.pod_deletion import why_not_deleted
 from replace_etcd.diagnosis.incident import ObservedIncident
+from replace_etcd.diagnosis.observation.value import MemberEvidence, Observation
 from replace_etcd.diagnosis.repair.alarms import Statuses, remedy_without_run
 from replace_etcd.diagnosis.repair.decision import repair_of, templates_of, why_not_repaired
 from replace_etcd.diagnosis.repair.expiry import repair_of_authority
@@ -31,7 +32,6 @@ from replace_etcd.models.commands import Command, OurCommand, ours
 from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis
 from replace_etcd.models.in_words import as_sentence, enumerated
 from replace_etcd.models.remedy import Remedy, Sentence, joined
-from replace_etcd.observation.value import MemberEvidence, Observation
 
 NO_CURE = "A replacement does not cure this."
 IN_THE_SOURCE = (

@@ -7,22 +7,29 @@ changed since the survivors started.
 import math
 from datetime import datetime, timedelta
 
+from replace_etcd.diagnosis.advice.outside_template import FIX_ACCESS, remedy_to_ask
 from replace_etcd.diagnosis.advice.unknown_members import remedy_for_unknown
 from replace_etcd.diagnosis.evidence.member_state import not_to_stop, states_in, unasked
 from replace_etcd.diagnosis.evidence.pod import seconds_running
 from replace_etcd.diagnosis.evidence.quoting import quoted
 from replace_etcd.diagnosis.incident import ObservedIncident
+from replace_etcd.diagnosis.observation.replica import EVENTS
+from replace_etcd.diagnosis.observation.value import MemberEvidence, Observation
 from replace_etcd.diagnosis.repair.never_formed import has_no_history
+from replace_etcd.etcd.etcdctl import denial_in
 from replace_etcd.kubernetes.kubectl_commands import kubectl
 from replace_etcd.models.commands import ours
 from replace_etcd.models.etcd_diagnosis import Cause, Cure
 from replace_etcd.models.in_words import enumerated
 from replace_etcd.models.remedy import Remedy
-from replace_etcd.observation.replica import EVENTS
-from replace_etcd.observation.value import MemberEvidence, Observation
 
 INSTALLATION = timedelta(minutes=1)
 """The objects of one installation are written within this time."""
+AS_ROOT = Remedy.of(
+    "give etcd's container root's certificate, or a shell and ETCD_ROOT_PASSWORD",
+    why="only root may read a hash, and diagnose has only the credentials in the pods",
+).otherwise("to compare the data by hand, run `etcdctl endpoint hashkv --cluster` as root")
+IN_LOGS = Remedy.of("look for the cause of the quoted error in the members' logs", why="replace nothing yet")
 
 
 def what_to_look_at(incident: ObservedIncident) -> Remedy | None:
@@ -111,3 +118,14 @@ def _last_proof(observed: Observation) -> tuple[datetime, str]:
         return observed.now - timedelta(seconds=min(known)), f"the start of {enumerated(observed.statuses)}"
     created = datetime.fromisoformat(observed.stateful_set.creation_timestamp)
     return created + INSTALLATION, "the installation"
+
+
+# What to do if every member answers, but the comparison of their data has failed or is incomplete.
+
+
+def remedy_to_compare(said: str) -> Remedy:
+    """Return the remedy for this error of the comparison."""
+    if denial_in(said):
+        return AS_ROOT
+    remedy = remedy_to_ask([said])
+    return IN_LOGS if remedy is FIX_ACCESS else remedy

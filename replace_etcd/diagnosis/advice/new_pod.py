@@ -9,14 +9,14 @@ from replace_etcd.diagnosis.etcd_start import check_force_new_cluster
 from replace_etcd.diagnosis.evidence.hooks import has_hook, may_run_harmful_hook
 from replace_etcd.diagnosis.evidence.pod import blocking_taints
 from replace_etcd.diagnosis.evidence.pod_deletion import is_outdated, why_not_deleted
+from replace_etcd.diagnosis.observation.value import MemberEvidence, Observation
 from replace_etcd.kubernetes import kubectl_commands as kubectl
 from replace_etcd.kubernetes.held_back_pods import held_back
 from replace_etcd.kubernetes.objects import Pod, StatefulSet
 from replace_etcd.kubernetes.ordinals import is_below_partition
-from replace_etcd.kubernetes.shapes.disaster_recovery import DELETES
+from replace_etcd.kubernetes.shapes.charts import DELETES
 from replace_etcd.models.plan import Verdict
 from replace_etcd.models.remedy import Remedy
-from replace_etcd.observation.value import MemberEvidence, Observation
 
 
 def for_network(

@@ -5,14 +5,14 @@ import re
 from collections.abc import Collection
 
 from replace_etcd.diagnosis.evidence.pod import Finding
-from replace_etcd.etcd.command_results import denial_in
+from replace_etcd.diagnosis.observation.access import NO_ENV, OF_VARIABLES
+from replace_etcd.diagnosis.observation.value import MemberEvidence, Observation
+from replace_etcd.etcd.etcdctl import denial_in
 from replace_etcd.kubernetes import kubectl_commands as kubectl
 from replace_etcd.kubernetes.objects import StatefulSet
 from replace_etcd.kubernetes.quantity import quantity
 from replace_etcd.models.commands import ShellLine, ours
 from replace_etcd.models.remedy import Remedy
-from replace_etcd.observation.access import NO_ENV, OF_VARIABLES
-from replace_etcd.observation.value import MemberEvidence, Observation
 
 GIBIBYTE = 2**30
 RETRIES = "the kubelet retries automatically, so the pod needs no restart"

@@ -9,6 +9,7 @@ from replace_etcd.diagnosis.advice.combined import NO_CURE
 from replace_etcd.diagnosis.evidence.member_state import not_to_stop, states_in, unasked
 from replace_etcd.diagnosis.evidence.pod import Finding
 from replace_etcd.diagnosis.incident import ObservedIncident
+from replace_etcd.diagnosis.observation.value import Observation
 from replace_etcd.models.etcd_diagnosis import (
     Clues,
     ClusterCause,
@@ -18,7 +19,6 @@ from replace_etcd.models.etcd_diagnosis import (
     RootCause,
 )
 from replace_etcd.models.remedy import Remedy
-from replace_etcd.observation.value import Observation
 
 UNTIL_CURED = "Until this is cured, etcd has no quorum."
 

@@ -32,10 +32,11 @@ from replace_etcd.diagnosis.changes.of_template import change_for
 from replace_etcd.diagnosis.evidence.case import Case, PodStage
 from replace_etcd.diagnosis.evidence.clues import unless_quoted
 from replace_etcd.diagnosis.evidence.etcd_log import cluster_mismatch
-from replace_etcd.diagnosis.evidence.lost_quorum import may_regain_quorum, pods_held_back
+from replace_etcd.diagnosis.evidence.member_state import may_regain_quorum, pods_held_back
 from replace_etcd.diagnosis.evidence.pod import Finding, Mark, has_failed_probes
 from replace_etcd.diagnosis.evidence.quoting import quoted
 from replace_etcd.diagnosis.incident import ObservedIncident
+from replace_etcd.diagnosis.observation.value import MemberEvidence, Observation
 from replace_etcd.diagnosis.repair import membership, service
 from replace_etcd.diagnosis.repair.alarms import Statuses, killed_for_alarm, remedy_to_end_corrupt_alarm
 from replace_etcd.diagnosis.repair.decision import repair_of, templates_of
@@ -54,7 +55,6 @@ from replace_etcd.kubernetes.shapes import probes
 from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis, MemberDiagnosis, Trait
 from replace_etcd.models.in_words import counted, enumerated
 from replace_etcd.models.remedy import Remedy
-from replace_etcd.observation.value import MemberEvidence, Observation
 
 START_ANEW = (
     Remedy.of("rename member/ in the data directory of each pod, such as to member.old")

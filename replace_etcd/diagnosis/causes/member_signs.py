@@ -7,10 +7,10 @@ from replace_etcd.diagnosis.advice.whose_data import remedy_to_decide
 from replace_etcd.diagnosis.entry import Evidence, Sign
 from replace_etcd.diagnosis.evidence import unfinished_run as unfinished
 from replace_etcd.diagnosis.evidence.case import Case
+from replace_etcd.diagnosis.observation.value import MemberEvidence, Observation
 from replace_etcd.etcd.etcdctl import CORRUPT, NOBODY, MemberStatus, belongs_to
 from replace_etcd.models.etcd_diagnosis import Cause, Cure, Trait
 from replace_etcd.models.remedy import Remedy
-from replace_etcd.observation.value import MemberEvidence, Observation
 
 
 def other_hash(case: Case) -> Evidence | None:

@@ -23,12 +23,12 @@ from replace_etcd.diagnosis.evidence.pod import (
     seconds_running,
     seconds_since_exit,
 )
+from replace_etcd.diagnosis.observation.peers import COMPLAINTS
+from replace_etcd.diagnosis.observation.value import NOT_ROUTED, MemberEvidence, PeerTrial, Reach
 from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.kubernetes.shapes import probes
 from replace_etcd.models.etcd_diagnosis import Cause, Cure
 from replace_etcd.models.in_words import enumerated
-from replace_etcd.observation.peers import COMPLAINTS
-from replace_etcd.observation.value import NOT_ROUTED, MemberEvidence, PeerTrial, Reach
 
 NEW_POD_SECONDS = 45.0
 """For this long, the DNS may repeat the address of a pod's predecessor, and a NetworkPolicy may not know the pod."""

@@ -13,13 +13,13 @@ from replace_etcd.diagnosis.changes.of_template import Change
 from replace_etcd.diagnosis.evidence.clues import logged_urls
 from replace_etcd.diagnosis.evidence.etcd_log import peer_errors, unresolved_hosts
 from replace_etcd.diagnosis.evidence.quoting import quoted
+from replace_etcd.diagnosis.observation.value import Observation
 from replace_etcd.diagnosis.repair.membership import initial_cluster_of
 from replace_etcd.diagnosis.repair.never_formed import has_never_formed
 from replace_etcd.etcd.etcdctl import NOBODY, belongs_to, is_address
 from replace_etcd.kubernetes.shapes.dns_names import DnsNames, scheme_and_port
 from replace_etcd.models.in_words import enumerated
 from replace_etcd.models.remedy import Remedy
-from replace_etcd.observation.value import Observation
 
 _POD = re.compile(r"(.+)-\d+")
 NEW_URLS = Remedy.of(

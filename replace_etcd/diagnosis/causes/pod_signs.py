@@ -20,11 +20,11 @@ from replace_etcd.diagnosis.evidence.pod import (
     pull_error_of,
 )
 from replace_etcd.diagnosis.evidence.quoting import quoted
+from replace_etcd.diagnosis.observation.replica import ATTACHED, PULLING
 from replace_etcd.kubernetes.held_back_pods import held_back
 from replace_etcd.kubernetes.objects import Event, Pod, StorageClass, Waiting
 from replace_etcd.kubernetes.placement.scheduling import CORDON
 from replace_etcd.kubernetes.shapes.probes import STARTUP
-from replace_etcd.observation.replica import ATTACHED, PULLING
 
 SCHEDULING, DELETION, CREATION = timedelta(minutes=1), timedelta(minutes=5), timedelta(minutes=10)
 """How long each stage may take. The creation includes the pull of an image, and a volume's move from a lost node."""

@@ -15,7 +15,6 @@ from replace_etcd.diagnosis.evidence.case import (
     Case,
     PodStage,
 )
-from replace_etcd.diagnosis.evidence.doubts import SLOW_SYNCS
 from replace_etcd.diagnosis.evidence.etcd_log import (
     error_of_script,
     is_campaigning,
@@ -28,6 +27,7 @@ from replace_etcd.diagnosis.evidence.etcd_log import (
     unfinished_defragmentation,
 )
 from replace_etcd.diagnosis.evidence.etcd_messages import LOCKED_LOG, OF_FILES, OF_PEERS, LoggedCause
+from replace_etcd.diagnosis.evidence.health import SLOW_SYNCS
 from replace_etcd.diagnosis.evidence.member_state import Down, Gap, Unknown, may_serve, state_in, states_in
 from replace_etcd.diagnosis.evidence.pod import (
     SIGNALS,
@@ -53,6 +53,7 @@ from replace_etcd.diagnosis.evidence.unknown_error import (
     is_shared_by_all,
     mounted_file,
 )
+from replace_etcd.diagnosis.observation.opening import SERVING, STARTS_SERVER
 from replace_etcd.kubernetes.objects import Pod, Probe
 from replace_etcd.kubernetes.shapes import probes
 from replace_etcd.kubernetes.shapes.container_options import etcd_options
@@ -63,9 +64,8 @@ from replace_etcd.kubernetes.shapes.known_shapes import (
 )
 from replace_etcd.models.in_words import enumerated
 from replace_etcd.models.large_database import LARGE_DATABASE
-from replace_etcd.observation.opening import SERVING, STARTS_SERVER
 from replace_etcd.runtime.known_words import HIDDEN
-from replace_etcd.runtime.read_time import seconds_to_read
+from replace_etcd.runtime.time_limit import seconds_to_read
 
 SCRIPT_SECONDS, SCRIPT_WITHOUT_QUORUM_SECONDS = 300.0, 60.0
 """A start script that has not started etcd after this long waits for something."""

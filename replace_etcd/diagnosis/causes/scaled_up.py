@@ -16,6 +16,7 @@ from replace_etcd.diagnosis.evidence.case import Case, PodStage
 from replace_etcd.diagnosis.evidence.etcd_log import logged_revision
 from replace_etcd.diagnosis.evidence.pod import Finding
 from replace_etcd.diagnosis.incident import ObservedIncident
+from replace_etcd.diagnosis.observation.value import MemberEvidence, Observation
 from replace_etcd.diagnosis.repair.membership import (
     pods_without_vote,
     recovery_adds_members,
@@ -35,7 +36,6 @@ from replace_etcd.models.etcd_diagnosis import Cause, ClusterCause, Cure, EtcdDi
 from replace_etcd.models.in_words import enumerated
 from replace_etcd.models.plan import Member
 from replace_etcd.models.remedy import Remedy
-from replace_etcd.observation.value import MemberEvidence, Observation
 
 NO_RESTORE = "nothing has to be restored"
 NEVER_ADDED = Finding(Cause.REMOVED, "is a new replica, and was never a member")

@@ -40,12 +40,12 @@ from replace_etcd.diagnosis.evidence.readiness import (
     TO_METRICS_PORT,
 )
 from replace_etcd.diagnosis.incident import ObservedIncident
+from replace_etcd.diagnosis.observation.value import Observation
 from replace_etcd.diagnosis.repair.decision import decide_repair
 from replace_etcd.diagnosis.repair.never_formed import NEVER_FORMED
 from replace_etcd.kubernetes.edits.stopped_pod import FINALIZER
 from replace_etcd.kubernetes.shapes.known_shapes import AFTER_DELETION, UNKNOWN_MEMBER_ID, WITHOUT_MEMBER_ID
 from replace_etcd.models.etcd_diagnosis import Cause, ClusterCause, Cure, RootCause
-from replace_etcd.observation.value import Observation
 
 Symptom = partial(Entry, is_symptom=True)
 Revision = partial(Entry, revises=True)

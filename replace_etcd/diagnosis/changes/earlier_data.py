@@ -5,16 +5,16 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 
 from replace_etcd.diagnosis.changes.of_template import ALREADY_MADE, Change
+from replace_etcd.diagnosis.observation.replica import RELEASED_VOLUMES
+from replace_etcd.diagnosis.observation.value import Observation
 from replace_etcd.kubernetes.objects import NotFound, PersistentVolume, Pod, PodTemplate, Resource
-from replace_etcd.kubernetes.placement.storage import KEPT_FOR
+from replace_etcd.kubernetes.placement.binding import KEPT_FOR
 from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.kubernetes.shapes.config_maps import spec_as_started
 from replace_etcd.kubernetes.shapes.data_directory import locate_data
 from replace_etcd.kubernetes.shapes.template_edits import differences
 from replace_etcd.models.data_volume import DataVolume
 from replace_etcd.models.remedy import Remedy
-from replace_etcd.observation.replica import RELEASED_VOLUMES
-from replace_etcd.observation.value import Observation
 
 FIRST_CLAIM_WITHIN = timedelta(minutes=1)
 BY_HAND = "by hand, and then delete the pods"

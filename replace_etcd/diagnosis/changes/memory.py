@@ -13,6 +13,7 @@ from dataclasses import dataclass
 
 from replace_etcd.diagnosis.changes.owners import before_an_edit, what_to_commit
 from replace_etcd.diagnosis.evidence.pending_changes import edited_template, origin_of
+from replace_etcd.diagnosis.observation.value import MemberEvidence, Observation
 from replace_etcd.kubernetes import kubectl_commands
 from replace_etcd.kubernetes.edits.field_owners import healers_of
 from replace_etcd.kubernetes.edits.halted_rollout import halting
@@ -23,12 +24,11 @@ from replace_etcd.kubernetes.pods.new_pod import Admission, new_pod
 from replace_etcd.kubernetes.quantity import quantity
 from replace_etcd.kubernetes.shapes.pod_template import memory_limit, usable_memory
 from replace_etcd.kubernetes.shapes.template_edits import setting
+from replace_etcd.models.heartbeat import MEBIBYTE
 from replace_etcd.models.in_words import enumerated
 from replace_etcd.models.plan import Check
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.repair import Edit
-from replace_etcd.models.transfer import MEBIBYTE
-from replace_etcd.observation.value import MemberEvidence, Observation
 
 NAME = "memory of the new pod"
 LEAST_MEMORY = 1024 * MEBIBYTE

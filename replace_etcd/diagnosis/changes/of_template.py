@@ -13,10 +13,11 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from replace_etcd.diagnosis.changes.memory import LEAST_MEMORY, as_quantity, limit_of, no_less_than, raising
-from replace_etcd.diagnosis.evidence.images import image_for_data, release_of_data
+from replace_etcd.diagnosis.evidence.pending_changes import image_for_data, release_of_data
 from replace_etcd.diagnosis.evidence.pod import Finding, failed_probe
 from replace_etcd.diagnosis.evidence.pod_deletion import is_outdated
 from replace_etcd.diagnosis.evidence.quoting import has_password
+from replace_etcd.diagnosis.observation.value import MemberEvidence
 from replace_etcd.kubernetes.objects import (
     Container,
     ControllerRevision,
@@ -27,14 +28,12 @@ from replace_etcd.kubernetes.objects import (
 )
 from replace_etcd.kubernetes.shapes import probes
 from replace_etcd.kubernetes.shapes.admission import as_stated, template_of
-from replace_etcd.kubernetes.shapes.charts import MOVED, successor_of
-from replace_etcd.kubernetes.shapes.disaster_recovery import without_option
+from replace_etcd.kubernetes.shapes.charts import MOVED, successor_of, without_option
 from replace_etcd.kubernetes.shapes.hosted_etcd import has_config_file
 from replace_etcd.kubernetes.shapes.pod_template import usable_memory
 from replace_etcd.kubernetes.shapes.template_edits import differences, setting
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.repair import Edit
-from replace_etcd.observation.value import MemberEvidence
 
 SYSTEM_TAINTS = ("node.kubernetes.io/", "node.cloudprovider.kubernetes.io/")
 SLOWEST_START = 1800

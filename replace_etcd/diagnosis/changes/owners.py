@@ -13,7 +13,7 @@ from replace_etcd.kubernetes import argo_cd
 from replace_etcd.kubernetes.edits.field_owners import appliers, healers_of
 from replace_etcd.kubernetes.objects import Container, Object, StatefulSet
 from replace_etcd.kubernetes.shapes.charts import helm_release_of, notes_on_values, values_for
-from replace_etcd.kubernetes.shapes.edit_words import changes_in_words
+from replace_etcd.kubernetes.shapes.template_edits import changes_in_words
 from replace_etcd.models.commands import in_sequence
 from replace_etcd.models.errors import NotPaused
 from replace_etcd.models.healer import Application, Healer

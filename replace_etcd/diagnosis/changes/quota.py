@@ -6,6 +6,7 @@ from collections.abc import Iterator, Mapping
 from itertools import pairwise
 
 from replace_etcd.diagnosis.changes.of_template import Change, with_variable
+from replace_etcd.diagnosis.observation.value import Observation
 from replace_etcd.etcd.etcdctl import MemberStatus
 from replace_etcd.kubernetes.objects import Container
 from replace_etcd.kubernetes.quantity import quantity
@@ -15,9 +16,8 @@ from replace_etcd.kubernetes.shapes.etcd_options import UNKNOWN
 from replace_etcd.kubernetes.shapes.hosted_etcd import has_config_file
 from replace_etcd.kubernetes.shapes.pod_template import expand, without_comments
 from replace_etcd.kubernetes.shapes.template_edits import differences, edited_template
+from replace_etcd.models.heartbeat import MEBIBYTE
 from replace_etcd.models.repair import Edit
-from replace_etcd.models.transfer import MEBIBYTE
-from replace_etcd.observation.value import Observation
 
 OPTION, VARIABLE = "quota-backend-bytes", "ETCD_QUOTA_BACKEND_BYTES"
 DEFAULT_QUOTA = 2 * 2**30

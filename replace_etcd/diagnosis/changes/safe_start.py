@@ -5,6 +5,7 @@ from replace_etcd.diagnosis.changes.owners import how_to_pause
 from replace_etcd.diagnosis.evidence.hooks import harm_of_hook
 from replace_etcd.diagnosis.evidence.member_state import Down, states_in
 from replace_etcd.diagnosis.evidence.pod_deletion import why_not_deleted
+from replace_etcd.diagnosis.observation.value import MemberEvidence, Observation
 from replace_etcd.etcd.etcdctl import alarms_in
 from replace_etcd.etcd.quorum import quorum
 from replace_etcd.kubernetes import kubectl_commands as kubectl
@@ -12,12 +13,11 @@ from replace_etcd.kubernetes.edits.field_owners import healers_of
 from replace_etcd.kubernetes.edits.halted_rollout import halting, suspended_in
 from replace_etcd.kubernetes.edits.patches import as_patch
 from replace_etcd.kubernetes.objects import Container, PodTemplate, StatefulSet
+from replace_etcd.kubernetes.shapes.charts import DELETES, VARIABLE, may_be_on
 from replace_etcd.kubernetes.shapes.config_maps import spec_as_started
 from replace_etcd.kubernetes.shapes.container_options import etcd_options
-from replace_etcd.kubernetes.shapes.disaster_recovery import DELETES, VARIABLE, may_be_on
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.repair import Edit
-from replace_etcd.observation.value import MemberEvidence, Observation
 
 NO_START = "start and delete no pod yet"
 

@@ -8,6 +8,7 @@ from collections.abc import Mapping, Sequence
 
 from replace_etcd.diagnosis.evidence.pod import Finding
 from replace_etcd.diagnosis.evidence.pod_deletion import is_outdated, why_not_deleted
+from replace_etcd.diagnosis.observation.value import Observation
 from replace_etcd.kubernetes.edits.stateful_set import has_other_revision
 from replace_etcd.kubernetes.objects import (
     Container,
@@ -23,7 +24,6 @@ from replace_etcd.models.etcd_diagnosis import Cause, Cure, Trait
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.repair import Repair
 from replace_etcd.models.variants import ON_DELETE
-from replace_etcd.observation.value import Observation
 
 _START_FLAGS = re.compile(r"--?(initial-cluster(-state)?[=\s]+\S+|force-new-cluster(=\S+)?)")
 _START_VARIABLES = (

@@ -9,15 +9,17 @@ from collections.abc import Collection, Sequence
 from replace_etcd.diagnosis.changes.memory import remedy_to_raise, shortfall_of
 from replace_etcd.diagnosis.changes.quota import variable_of_quota
 from replace_etcd.diagnosis.evidence.etcd_log import is_etcd_log
-from replace_etcd.diagnosis.evidence.images import is_downgrade, is_same_release
 from replace_etcd.diagnosis.evidence.pending_changes import (
     config_maps_written_since_start,
     edited_template,
     foreign_edits,
     has_run_since_before,
+    is_downgrade,
+    is_same_release,
     running_template,
     shown,
 )
+from replace_etcd.diagnosis.observation.value import MemberEvidence, Observation
 from replace_etcd.kubernetes.edits.halted_rollout import is_halted
 from replace_etcd.kubernetes.kubectl_commands import kubectl
 from replace_etcd.kubernetes.objects import Container, PodTemplate
@@ -28,7 +30,6 @@ from replace_etcd.kubernetes.shapes.pod_template import mount_of_file
 from replace_etcd.kubernetes.shapes.template_edits import applied
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.repair import Edit
-from replace_etcd.observation.value import MemberEvidence, Observation
 
 HAS_TO_WAIT = "that change has to wait until etcd is healthy"
 _TRIED_BY_GUARD = {

@@ -27,10 +27,10 @@ from replace_etcd.diagnosis.evidence.pod import (
     failed_probe,
     seconds_running,
 )
+from replace_etcd.diagnosis.observation.opening import FINDS_DATA, SERVING, STARTS_SERVER
+from replace_etcd.diagnosis.observation.replica import BACK_OFF, STOPPED, UNKNOWN_DIGEST
+from replace_etcd.diagnosis.observation.value import MemberEvidence, Observation
 from replace_etcd.kubernetes.objects import ContainerStatus, Pod, Termination, Waiting
-from replace_etcd.observation.opening import FINDS_DATA, SERVING, STARTS_SERVER
-from replace_etcd.observation.replica import BACK_OFF, STOPPED, UNKNOWN_DIGEST
-from replace_etcd.observation.value import MemberEvidence, Observation
 
 NOT_STARTED = ("StartError", "ContainerCannotRun")
 LOOPING_RESTARTS = 2

@@ -15,11 +15,11 @@ from replace_etcd.diagnosis.evidence.etcd_log import (
 from replace_etcd.diagnosis.evidence.etcd_messages import CURED_BY_REPLACEMENT
 from replace_etcd.diagnosis.evidence.pod import Finding, Mark, failed_probe, seconds_running
 from replace_etcd.diagnosis.evidence.quoting import quoted
+from replace_etcd.diagnosis.observation.value import MemberEvidence, Observation, Reach
 from replace_etcd.kubernetes.shapes.dns_names import DnsNames
 from replace_etcd.kubernetes.shapes.template_edits import differences
 from replace_etcd.models.etcd_diagnosis import Clues
 from replace_etcd.models.in_words import counted, enumerated
-from replace_etcd.observation.value import MemberEvidence, Observation, Reach
 
 NOT_KNOWN = "The cause is not known."
 MOST_WARNINGS = 3

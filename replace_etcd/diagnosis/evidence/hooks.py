@@ -2,10 +2,10 @@
 
 import re
 
+from replace_etcd.diagnosis.observation.value import Observation, Unread
 from replace_etcd.kubernetes.objects import Container, Hook, Pod, PodTemplate
 from replace_etcd.kubernetes.shapes.known_shapes import SCRIPTS
 from replace_etcd.kubernetes.shapes.pod_template import containers_with_hook
-from replace_etcd.observation.value import Observation, Unread
 
 REMOVES = "runs `member remove`"
 NOT_READ = Unread("the scripts", "its script was not read")

@@ -1,4 +1,4 @@
-"""Says of each member that it has answered, is known to be down, or is unknown. No I/O.
+"""Says of each member that it has answered, is down, or is unknown, and which could bring the quorum back. No I/O.
 
 A request fails in the same way at a member that is down, and at a member that serves on another port, with another
 scheme or for other credentials. So a failed request alone makes a member unknown. A member is down only by further
@@ -8,19 +8,23 @@ Every verdict about a lost quorum or a stop reads these states, which have an en
 """
 
 import re
+from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from enum import Enum, auto
 from typing import assert_never
 
+from replace_etcd.diagnosis.evidence import unfinished_run as unfinished
 from replace_etcd.diagnosis.evidence.case import OPENS_DATA, Case, PodStage
 from replace_etcd.diagnosis.evidence.etcd_log import is_campaigning, last_error
-from replace_etcd.etcd.command_results import PASSWORD_REJECTED
-from replace_etcd.etcd.etcdctl import NOBODY, MemberStatus
+from replace_etcd.diagnosis.evidence.pod import Finding, Mark
+from replace_etcd.diagnosis.observation.opening import SERVING, STARTS_SERVER
+from replace_etcd.diagnosis.observation.value import MemberEvidence, Observation, Reach
+from replace_etcd.etcd.etcdctl import NOBODY, PASSWORD_REJECTED, MemberStatus
 from replace_etcd.etcd.quorum import quorum
-from replace_etcd.observation.opening import SERVING, STARTS_SERVER
-from replace_etcd.observation.value import MemberEvidence, Observation, Reach
+from replace_etcd.kubernetes.held_back_pods import held_back
+from replace_etcd.models.etcd_diagnosis import Cure, Trait
 
 _CLOSED_PORT = "connection refused"
 _TURNED_AWAY = re.compile(
@@ -211,3 +215,39 @@ def _has_crashed(case: Case) -> bool:
     log = case.member.logs.current
     is_proved_by_probe = case.member.is_ready and case.member.own_container.readiness_probe.is_http
     return bool(last_error(log)) or (case.is_between_crashes and not (SERVING in log or is_proved_by_probe))
+
+
+def may_regain_quorum(observed: Observation, findings: Mapping[str, Finding]) -> bool:
+    """Whether the voters of one cluster that answer, and those whose data may be intact, would be a quorum."""
+    clusters = Counter(status.cluster_id for status in observed.statuses.values() if not status.learner)
+    intact = [each for each in findings.values() if each.cause.cure in (Cure.REPAIR, Cure.WAIT)]
+    return max(clusters.values(), default=0) + len(intact) >= observed.quorum
+
+
+def pods_held_back(observed: Observation) -> dict[str, str]:
+    """Return the pods with a claim that the StatefulSet does not create, each with the pod for which it waits."""
+    waiting = held_back(observed.stateful_set, observed.pods)
+    return {
+        pod: awaited
+        for pod, awaited in waiting.items()
+        if unfinished.has_claims(observed, observed.member(pod))
+    }
+
+
+def may_need_recovery(observed: Observation, findings: Mapping[str, Finding]) -> bool:
+    """Whether a recovery could help. It gives members other data or volumes, so some cause has to lie in those."""
+    if any(
+        finding.cause.has(Trait.OUTLASTS_RESTORE) or Mark.OF_LOAD in finding.marks
+        for finding in findings.values()
+    ):
+        return False
+    return bool(observed.kept_stopped) or any(
+        _may_lie_in_volume(finding, observed.member(pod)) for pod, finding in findings.items()
+    )
+
+
+def _may_lie_in_volume(finding: Finding, member: MemberEvidence) -> bool:
+    if finding.cause.has(Trait.UNSOUND_DATA | Trait.NO_VOTE):
+        return True
+    may_be_of_place = finding.is_symptom or finding.cause.has(Trait.OF_PLACE)
+    return may_be_of_place and Mark.ON_ANY_VOLUME not in finding.marks and not member.never_had_volume

@@ -5,14 +5,14 @@ from datetime import datetime, timedelta
 
 from replace_etcd.diagnosis.evidence.pod import events_about
 from replace_etcd.diagnosis.evidence.quoting import quoted
-from replace_etcd.etcd.command_results import PASSWORD_REJECTED, denial_in
+from replace_etcd.diagnosis.observation.value import MemberEvidence, Observation
+from replace_etcd.etcd.etcdctl import PASSWORD_REJECTED, denial_in
 from replace_etcd.kubernetes.objects import Event, Probe
 from replace_etcd.kubernetes.shapes import probes
+from replace_etcd.kubernetes.shapes.credentials import may_have_password, password_source
 from replace_etcd.kubernetes.shapes.etcdctl_access import ROOT_PASSWORD, credentials_of
-from replace_etcd.kubernetes.shapes.root_password import may_have_password, password_source
 from replace_etcd.models.commands import ours
 from replace_etcd.models.remedy import Remedy
-from replace_etcd.observation.value import MemberEvidence, Observation
 
 LOGIN_IS_UNTRIED = (
     "Every member answers, but it is not known whether etcd accepts root's password from the pods."

@@ -1,4 +1,4 @@
-"""Finds what a member's next pod gets besides the edits of a run. No I/O.
+"""Finds what a member's next pod gets besides the edits of a run, such as another release of etcd. No I/O.
 
 The template may be ahead of the pods: `OnDelete`, a partition or an unready pod holds a rollout back. A pod may also
 have been changed in place, and what it reads at its start may have changed since.
@@ -10,15 +10,15 @@ from collections.abc import Iterator, Sequence
 from datetime import datetime
 from typing import Any
 
-from replace_etcd.diagnosis.evidence.images import exact_release
 from replace_etcd.diagnosis.evidence.pod import seconds_running
 from replace_etcd.diagnosis.evidence.quoting import has_password
+from replace_etcd.diagnosis.observation.value import MemberEvidence, Observation
 from replace_etcd.kubernetes.objects import Object, PodTemplate, StatefulSet
 from replace_etcd.kubernetes.shapes.admission import is_same_image, template_of, without_additions
+from replace_etcd.kubernetes.shapes.charts import Image
 from replace_etcd.kubernetes.shapes.template_edits import applied, differences
 from replace_etcd.models.planned_template import HIDDEN, PendingChange
 from replace_etcd.models.repair import Edit
-from replace_etcd.observation.value import MemberEvidence, Observation
 
 UNREAD = "any field that the template no longer has, because the pod's revision cannot be read"
 _PUBLIC_FIELDS = {
@@ -30,6 +30,11 @@ _PUBLIC_OPTION = re.compile(
     r"|--[a-z0-9-]+(=true|=false)?",
     re.IGNORECASE,
 )
+_RELEASE_OF_DATA = re.compile(
+    r'"determined-cluster-version": ?"(\d+\.\d+)|lower than determined cluster version: (\d+\.\d+)'
+    r'|version \\?"(\d+\.\d+)\.\d+\\?" is not supported'
+)
+_RELEASE_IN_TAG = re.compile(r"v?(\d+\.\d+)")
 
 
 def pending_changes(observed: Observation, edits: Sequence[Edit]) -> list[PendingChange]:
@@ -153,3 +158,46 @@ def _text(edit: Edit, value: Any) -> str:
     if not is_public or has_password(value):
         return HIDDEN
     return value if isinstance(value, str) else json.dumps(value, separators=(",", ":"))
+
+
+def release_of_data(log: str) -> str:
+    """Return the minor release that has written the data, as etcd names it when it refuses that data."""
+    found = _RELEASE_OF_DATA.search(log)
+    return next(filter(None, found.groups())) if found else ""
+
+
+def image_for_data(failing: str, release: str, have_run: Sequence[str], on_node: Sequence[str]) -> str | None:
+    """Return an image of `release` that this etcd has run or its node has; else a former image of unknown release."""
+    others = [each for each in have_run if each != failing]
+    repository = Image.of(failing).repository
+    cached = [each for each in on_node if Image.of(each).repository == repository]
+    matching = [each for each in (*others, *cached) if release and _release_of(each) == release]
+    not_known = [each for each in others if not (release and _release_of(each))]
+    return next(iter([*matching, *not_known]), None)
+
+
+def exact_release(image: str) -> str:
+    """Return the patch release that an image's tag names; empty for a tag such as `3.5` or `latest`."""
+    found = re.match(r"v?(\d+\.\d+\.\d+)", Image.of(image).tag)
+    return found[1] if found else ""
+
+
+def is_same_release(one: str, other: str) -> bool:
+    """Whether two images name one release, in any repository."""
+    digest, other_digest = one.partition("@")[2], other.partition("@")[2]
+    if digest and digest == other_digest:
+        return True
+    if exact_release(one):
+        return exact_release(one) == exact_release(other)
+    return (Image.of(one).tag, digest) == (Image.of(other).tag, other_digest)
+
+
+def is_downgrade(running: str, image: str) -> bool:
+    """Whether the tags show an older minor release, which does not open the data."""
+    before, after = ([*map(int, re.findall(r"\d+", _release_of(name)))] for name in (running, image))
+    return bool(after) and after < before
+
+
+def _release_of(image: str) -> str:
+    found = _RELEASE_IN_TAG.match(Image.of(image).tag)
+    return found[1] if found else ""

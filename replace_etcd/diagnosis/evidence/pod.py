@@ -8,13 +8,13 @@ from enum import Flag, auto
 from typing import Any, Protocol
 
 from replace_etcd.diagnosis.evidence.etcd_messages import OF_PEERS, LoggedCause
+from replace_etcd.diagnosis.observation.value import MemberEvidence
 from replace_etcd.kubernetes.objects import Container, ContainerStatus, Event, Node, Pod, Termination
 from replace_etcd.kubernetes.placement.scheduling import untolerated_taints
 from replace_etcd.kubernetes.shapes.probes import seconds_of_failures, seconds_until_ready
 from replace_etcd.models.etcd_diagnosis import Cause, Cure
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.remedy import Remedy
-from replace_etcd.observation.value import MemberEvidence
 
 IMAGE_REASONS = (
     *("ErrImagePull", "ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName", "ImageInspectError"),

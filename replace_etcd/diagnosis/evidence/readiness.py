@@ -18,13 +18,13 @@ from replace_etcd.diagnosis.evidence.pod import (
     pull_error_of,
 )
 from replace_etcd.diagnosis.evidence.quoting import quoted
+from replace_etcd.diagnosis.observation.replica import BACK_OFF
+from replace_etcd.diagnosis.observation.value import Logs, MemberEvidence
 from replace_etcd.kubernetes.kubectl_commands import kubectl
 from replace_etcd.kubernetes.objects import Container, ContainerStatus, Pod
 from replace_etcd.kubernetes.shapes import probes
 from replace_etcd.kubernetes.shapes.container_options import etcd_options
 from replace_etcd.models.remedy import Remedy
-from replace_etcd.observation.replica import BACK_OFF
-from replace_etcd.observation.value import Logs, MemberEvidence
 
 UNREADY_FOR = timedelta(seconds=30)
 """A pod that has just started needs some periods of its probe."""

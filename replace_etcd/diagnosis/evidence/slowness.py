@@ -10,12 +10,12 @@ from statistics import median
 
 from replace_etcd.diagnosis.evidence.etcd_log import SlowRequest, slow_requests
 from replace_etcd.diagnosis.evidence.etcd_messages import SLOW_APPLY, SLOW_CALL
+from replace_etcd.diagnosis.observation.container import THROTTLED
+from replace_etcd.diagnosis.observation.replica import TAIL_LINES
+from replace_etcd.diagnosis.observation.value import MemberEvidence, Observation
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.in_words import size_in_words
 from replace_etcd.models.remedy import Remedy
-from replace_etcd.observation.container import THROTTLED
-from replace_etcd.observation.replica import TAIL_LINES
-from replace_etcd.observation.value import MemberEvidence, Observation
 
 SLOW_SECONDS = 0.5
 WINDOW, INTERVAL = timedelta(minutes=1), timedelta(seconds=10)

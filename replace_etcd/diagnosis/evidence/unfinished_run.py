@@ -1,5 +1,7 @@
 """Explains what an unfinished replacement does to the pods, and how to continue a run from any machine. No I/O."""
 
+from replace_etcd.diagnosis.observation.replica import STORAGE
+from replace_etcd.diagnosis.observation.value import MemberEvidence, Observation
 from replace_etcd.kubernetes.held_back_pods import held_back
 from replace_etcd.models.commands import OurCommand, ours
 from replace_etcd.models.etcd_diagnosis import Cause, Trait
@@ -7,8 +9,6 @@ from replace_etcd.models.phase import Phase
 from replace_etcd.models.record import Record
 from replace_etcd.models.recovery import Action
 from replace_etcd.models.remedy import Remedy, Sentence
-from replace_etcd.observation.replica import STORAGE
-from replace_etcd.observation.value import MemberEvidence, Observation
 
 REMOVED = (Phase.CLEANING, Phase.ADDING)
 """The phases in which the old member is removed for certain, and the new member has not started."""

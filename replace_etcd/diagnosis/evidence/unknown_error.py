@@ -7,9 +7,9 @@ from pathlib import PurePosixPath
 from replace_etcd.diagnosis.evidence.case import Case
 from replace_etcd.diagnosis.evidence.etcd_log import paths_of_error
 from replace_etcd.diagnosis.evidence.quoting import quoted
+from replace_etcd.diagnosis.observation.value import MemberEvidence
 from replace_etcd.kubernetes.objects import Object, Pod
 from replace_etcd.models.in_words import enumerated
-from replace_etcd.observation.value import MemberEvidence
 
 ERRNOS = {
     133: "EHWPOISON, a memory page has a hardware error",

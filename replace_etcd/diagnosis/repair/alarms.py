@@ -19,14 +19,14 @@ from replace_etcd.diagnosis.changes.untried import remedy_to_undo, why_not_resta
 from replace_etcd.diagnosis.evidence.etcd_log import has_failed_for_alarm
 from replace_etcd.diagnosis.evidence.pod import SIGNALS, events_about, failed_probe, seconds_since_exit
 from replace_etcd.diagnosis.evidence.pod_deletion import in_pod, why_not_deleted
+from replace_etcd.diagnosis.observation.replica import RECENTLY
+from replace_etcd.diagnosis.observation.value import MemberEvidence, Observation
 from replace_etcd.etcd.etcdctl import NOSPACE, MemberStatus, alarms_in
 from replace_etcd.kubernetes.shapes import probes
 from replace_etcd.kubernetes.shapes.container_options import etcd_options
 from replace_etcd.models.in_words import enumerated
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.repair import Repair, Space
-from replace_etcd.observation.replica import RECENTLY
-from replace_etcd.observation.value import MemberEvidence, Observation
 
 Statuses = Mapping[str, MemberStatus]
 LIVE = 0.75

@@ -56,8 +56,8 @@ from replace_etcd.diagnosis.changes.untried import (
 )
 from replace_etcd.diagnosis.etcd_start import check_force_new_cluster
 from replace_etcd.diagnosis.evidence.case import Case, PodStage
-from replace_etcd.diagnosis.evidence.doubts import doubts_about, has_restarted_lately
 from replace_etcd.diagnosis.evidence.etcd_log import is_etcd_log
+from replace_etcd.diagnosis.evidence.health import doubts_about, has_restarted_lately
 from replace_etcd.diagnosis.evidence.hooks import harm_of_hook, harm_of_own_hook
 from replace_etcd.diagnosis.evidence.member_state import states_in, unasked
 from replace_etcd.diagnosis.evidence.password import wrong_password
@@ -65,6 +65,7 @@ from replace_etcd.diagnosis.evidence.pending_changes import edited_template
 from replace_etcd.diagnosis.evidence.pod import Finding
 from replace_etcd.diagnosis.evidence.pod_deletion import in_pod, is_outdated, why_not_deleted
 from replace_etcd.diagnosis.incident import ObservedIncident, RepairAndObstacle
+from replace_etcd.diagnosis.observation.value import MemberEvidence, Observation
 from replace_etcd.diagnosis.repair import service
 from replace_etcd.diagnosis.repair.alarms import killed_for_alarm, repair_of_space, works_in_pod
 from replace_etcd.diagnosis.repair.defragmentation import (
@@ -83,7 +84,7 @@ from replace_etcd.etcd.quorum import quorum
 from replace_etcd.kubernetes.edits.halted_rollout import former_strategy, is_halted, suspended_in
 from replace_etcd.kubernetes.edits.stateful_set import has_other_revision
 from replace_etcd.kubernetes.shapes import probes
-from replace_etcd.kubernetes.shapes.disaster_recovery import DELETES, VARIABLE
+from replace_etcd.kubernetes.shapes.charts import DELETES, VARIABLE
 from replace_etcd.kubernetes.shapes.known_shapes import recognise
 from replace_etcd.kubernetes.shapes.template_edits import applied, differences, setting
 from replace_etcd.models.etcd_diagnosis import Cause
@@ -91,7 +92,6 @@ from replace_etcd.models.in_words import enumerated
 from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.models.remedy import Remedy, joined
 from replace_etcd.models.repair import Edit, Repair
-from replace_etcd.observation.value import MemberEvidence, Observation
 from replace_etcd.runs.situations import remedy_of
 
 Findings = Mapping[str, Finding]

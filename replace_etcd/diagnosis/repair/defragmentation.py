@@ -13,10 +13,10 @@ from replace_etcd.kubernetes.objects import Container
 from replace_etcd.kubernetes.shapes import probes
 from replace_etcd.kubernetes.shapes.pod_template import memory_limit
 from replace_etcd.models.commands import Command
+from replace_etcd.models.heartbeat import MEBIBYTE
 from replace_etcd.models.large_database import USUAL_RATE
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.repair import Space
-from replace_etcd.models.transfer import MEBIBYTE
 
 LITTLE = 0.1
 """A smaller share of free pages is not worth blocking a member."""

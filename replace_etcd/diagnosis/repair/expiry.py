@@ -11,17 +11,17 @@ from functools import partial
 
 from replace_etcd.diagnosis.evidence.pod import Finding, seconds_running
 from replace_etcd.diagnosis.incident import ObservedIncident
+from replace_etcd.diagnosis.observation.value import CertificateFile, MemberEvidence, Observation
 from replace_etcd.etcd.etcdctl import NOBODY
 from replace_etcd.kubernetes.kubectl_commands import kubectl
-from replace_etcd.kubernetes.shapes.certificate_volumes import secret_key_of
 from replace_etcd.kubernetes.shapes.container_options import etcd_options
+from replace_etcd.kubernetes.shapes.credentials import secret_key_of
 from replace_etcd.kubernetes.shapes.pod_template import expand
 from replace_etcd.models.commands import ShellLine
 from replace_etcd.models.etcd_diagnosis import Cause
 from replace_etcd.models.in_words import enumerated
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.repair import Repair
-from replace_etcd.observation.value import CertificateFile, MemberEvidence, Observation
 from replace_etcd.runtime.certificates import time_left
 
 KEY_OPTIONS = {"cert-file": "key-file", "peer-cert-file": "peer-key-file"}

@@ -12,6 +12,7 @@ from urllib.parse import urlsplit
 
 from replace_etcd.diagnosis.changes.safe_start import before_a_start
 from replace_etcd.diagnosis.evidence.pod_deletion import in_pod, is_outdated
+from replace_etcd.diagnosis.observation.value import Observation
 from replace_etcd.etcd.etcdctl import NOBODY, MemberStatus, belongs_to
 from replace_etcd.etcd.quorum import quorum
 from replace_etcd.kubernetes.kubectl_commands import kubectl
@@ -27,7 +28,6 @@ from replace_etcd.models.commands import ours
 from replace_etcd.models.plan import Member
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.repair import Repair
-from replace_etcd.observation.value import Observation
 
 WHICH_DATA = Remedy.of(
     "make sure that the remaining members have the right data, if they were started anew or with --force-new-cluster",

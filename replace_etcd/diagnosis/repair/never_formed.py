@@ -13,6 +13,7 @@ from replace_etcd.diagnosis.etcd_start import may_restore
 from replace_etcd.diagnosis.evidence.etcd_log import cluster_mismatch, last_error, logged_revision
 from replace_etcd.diagnosis.evidence.etcd_messages import NOBODY_TO_JOIN
 from replace_etcd.diagnosis.evidence.pod import has_failed_probes
+from replace_etcd.diagnosis.observation.value import MemberEvidence, Observation
 from replace_etcd.kubernetes.objects import NotFound, StatefulSet
 from replace_etcd.kubernetes.shapes import probes
 from replace_etcd.kubernetes.shapes.container_options import etcd_options
@@ -21,7 +22,6 @@ from replace_etcd.kubernetes.shapes.pod_template import FLAG, find_flag, write_p
 from replace_etcd.kubernetes.shapes.template_edits import differences
 from replace_etcd.models.remedy import Remedy, joined
 from replace_etcd.models.repair import Edit, Repair
-from replace_etcd.observation.value import MemberEvidence, Observation
 
 NEVER_FORMED = (
     "No member has found keys, so they would form an empty cluster. That is right only for a new etcd."

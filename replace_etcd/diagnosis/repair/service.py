@@ -5,9 +5,10 @@ from collections.abc import Mapping
 from replace_etcd.diagnosis.changes.safe_start import has_option
 from replace_etcd.diagnosis.evidence.etcd_log import peer_errors, unresolved_hosts
 from replace_etcd.diagnosis.evidence.etcd_messages import LoggedCause
-from replace_etcd.diagnosis.evidence.lost_quorum import may_regain_quorum, pods_held_back
+from replace_etcd.diagnosis.evidence.member_state import may_regain_quorum, pods_held_back
 from replace_etcd.diagnosis.evidence.pod import Finding, failed_probe, has_failed_probes
 from replace_etcd.diagnosis.evidence.pod_deletion import why_not_deleted
+from replace_etcd.diagnosis.observation.value import CLOSED_BY_PEER, MemberEvidence, Observation, Unread
 from replace_etcd.kubernetes import kubectl_commands as kubectl
 from replace_etcd.kubernetes.edits.headless_service import ALL_PODS
 from replace_etcd.kubernetes.objects import Object, Service
@@ -16,7 +17,6 @@ from replace_etcd.models.commands import Command
 from replace_etcd.models.etcd_diagnosis import Cause, Trait
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.repair import Repair
-from replace_etcd.observation.value import CLOSED_BY_PEER, MemberEvidence, Observation, Unread
 
 PEER_PORT = 2380
 PUBLISH = "let the Service publish every pod, Ready or not"

@@ -13,13 +13,18 @@ from urllib.parse import urlencode
 
 from replace_etcd.kubernetes.client import container_output
 from replace_etcd.kubernetes.client.admin_access import from_kubeconfig, from_pod
-from replace_etcd.kubernetes.client.api_server import JSON, LIST_OF_METADATA, ONLY_METADATA, ApiServer
+from replace_etcd.kubernetes.client.api_server import (
+    JSON,
+    LIST_OF_METADATA,
+    ONLY_METADATA,
+    ApiServer,
+    repeated,
+)
 from replace_etcd.kubernetes.client.configuration import ConfigException, Configuration, Overrides
 from replace_etcd.kubernetes.client.connection import Connection
 from replace_etcd.kubernetes.client.credentials import Credentials
 from replace_etcd.kubernetes.client.kubeconfig import default_kubeconfig
 from replace_etcd.kubernetes.client.own_user import OwnUser
-from replace_etcd.kubernetes.client.repeated_reads import repeated
 from replace_etcd.kubernetes.client.responses import (
     command_result,
     is_undecided,

@@ -5,21 +5,24 @@
 
 import asyncio
 import json
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager, suppress
+import re
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from contextlib import asynccontextmanager, contextmanager, suppress
 from datetime import UTC, datetime, timedelta
 from email.utils import parsedate_to_datetime
+from http import HTTPStatus
 from typing import cast
 from urllib.parse import urlencode
 
 import aiohttp
 
-from replace_etcd.kubernetes.client.connection import Connection
-from replace_etcd.kubernetes.client.repeated_reads import keeping_last_error, repeated
+from replace_etcd.kubernetes.client.connection import Connection, ExecRefused, NoConnection
 from replace_etcd.kubernetes.client.responses import cluster_error, is_about_budget, is_busy, retry_after
 from replace_etcd.kubernetes.cluster import Kind, Patch
 from replace_etcd.kubernetes.objects import Object, Resource
-from replace_etcd.models.errors import ClusterError, Unreachable
+from replace_etcd.models.errors import ClusterError, ConnectionLost, Invalid, ReplacementError, Unreachable
+from replace_etcd.models.failure import Failure
+from replace_etcd.runtime.time_limit import LAST_ERROR, retrying
 from replace_etcd.runtime.token_bucket import TokenBucket
 
 REQUEST_SECONDS = 15.0
@@ -33,6 +36,13 @@ RATE_LIMIT = "client-side rate limit (REPLACE_ETCD_API_QPS, REPLACE_ETCD_API_BUR
 JSON = "application/json"
 ONLY_METADATA = f"{JSON};as=PartialObjectMetadata;g=meta.k8s.io;v=v1"
 LIST_OF_METADATA = f"{JSON};as=PartialObjectMetadataList;g=meta.k8s.io;v=v1,{JSON}"
+PAUSES = (0.05, 0.1, 0.2, 0.4, 0.8)
+"""Seconds before each further try."""
+ABOUT_THE_POD = re.compile(
+    r"container not found|container is not running|is not created or running|is not valid for pod|completed pod"
+    r"|does not have a host assigned|error dialing backend: dial tcp|/containerLogs/.*dial tcp"
+)
+"""These errors describe the pod or its node, so a retry would get the same error."""
 
 
 class ApiServer:
@@ -197,3 +207,63 @@ async def _as_unreachable(request: str) -> AsyncIterator[None]:
     except (aiohttp.ClientError, TimeoutError, OSError) as error:
         said = ": ".join(filter(None, [type(error).__name__, str(error)]))
         raise Unreachable(f"{request}: no answer ({said})") from error
+
+
+# Sends a read again if it has failed for a transient reason, so that one failure does not repeat a whole step.
+#
+# A request that changes something never comes here: its outcome would be unknown. A read that has timed out is not
+# repeated either, because its caller has waited as long as it can.
+
+
+async def repeated[T](read: Callable[[], Awaitable[T]], *, only_if: Callable[[], bool] = lambda: True) -> T:
+    """Return the result of the read; raise its last error if every try has failed."""
+    pauses = iter(PAUSES)
+    with keeping_last_error() as has_failed:
+        while True:
+            try:
+                return await read()
+            except ReplacementError as error:
+                if (pause := next(pauses, None)) is None or not (is_transient(error) and only_if()):
+                    raise
+                has_failed(error)
+            await asyncio.sleep(pause)
+
+
+@contextmanager
+def keeping_last_error() -> Iterator[Callable[[ReplacementError], None]]:
+    """Collect the errors of a request's tries. If the last try times out, add the previous error to its message."""
+    errors = list[ReplacementError]()
+    with retrying() as note:
+
+        def has_failed(error: ReplacementError) -> None:
+            errors.append(error)
+            note(error)
+
+        try:
+            yield has_failed
+        except (Unreachable, ConnectionLost) as error:
+            if errors and any(isinstance(cause, TimeoutError) for cause in _causes_of(error)):
+                failure = Failure.of(error.failure, f"{LAST_ERROR}: {errors[-1]}")
+                raise type(error)(failure) from error.__cause__
+            raise
+
+
+def is_transient(error: ReplacementError) -> bool:
+    """Whether the error is transient: a server or a proxy was too busy, or the connection broke."""
+    if ABOUT_THE_POD.search(str(error)) or isinstance(error, Invalid):
+        return False
+    if isinstance(error, ClusterError):
+        return is_busy(error.status)
+    causes = _causes_of(error)
+    for cause in causes:
+        if isinstance(cause, ExecRefused):  # GKE's Connect gateway answers 400 if it has no free stream
+            return is_busy(cause.status) or cause.status == HTTPStatus.BAD_REQUEST
+    if any(isinstance(cause, NoConnection) for cause in causes):
+        return any(isinstance(cause, ConnectionResetError) for cause in causes)
+    if any(isinstance(cause, TimeoutError) for cause in causes):
+        return False
+    return isinstance(error, ConnectionLost) or isinstance(error.__cause__, aiohttp.ClientError | OSError)
+
+
+def _causes_of(error: BaseException) -> list[BaseException]:
+    return [error.__cause__, *_causes_of(error.__cause__)] if error.__cause__ else []

@@ -19,7 +19,7 @@ import yaml
 from replace_etcd.kubernetes.client.configuration import ConfigException as ConfigException  # noqa: PLC0414
 from replace_etcd.kubernetes.client.configuration import Overrides
 from replace_etcd.models.invalid import did_you_mean
-from replace_etcd.runtime.text_file import KUBECONFIG_LIMIT, read_bytes, read_text, why_unreadable
+from replace_etcd.runtime.files import KUBECONFIG_LIMIT, read_bytes, read_text, why_unreadable
 
 CHOOSE = "set --context or REPLACE_ETCD_CONTEXT to one of these"
 SECTIONS = {"clusters": "cluster", "users": "user", "contexts": "context"}

@@ -6,16 +6,26 @@ The official client's helper joins stdout and stderr and gives no exit code, so 
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import asynccontextmanager, suppress
+from urllib.parse import urlsplit
 
 import aiohttp
 
 from replace_etcd.kubernetes.client.api_server import RATE_LIMIT
 from replace_etcd.kubernetes.client.connection import Connection, ExecRefused
-from replace_etcd.kubernetes.client.gateway import Streams
 from replace_etcd.kubernetes.cluster import Source
 from replace_etcd.models.errors import NotSent, NotStarted, Unauthenticated
 from replace_etcd.runtime.token_bucket import TokenBucket
 
+HOST = "connectgateway.googleapis.com"
+"""The end of the gateway's host name. A regional gateway has its region in front."""
+STREAMS = 8
+"""Two streams remain for other people."""
+WAIT_SECONDS = 30.0
+WAIT_SECONDS_OF_CHANGE = 2.0
+"""A command that changes something has to start within the lease that its attempt has just checked."""
+PERMISSION = (
+    "through the Connect gateway, a command in a pod also needs the IAM permission gkehub.gateway.stream"
+)
 HANDSHAKE_SECONDS = 10.0
 CLOSE_SECONDS = 0.5
 """The wait for a clean close. That comes only after all pending output, which the caller may no longer want."""
@@ -23,6 +33,44 @@ PING_SECONDS = 5.0
 """As often as kubectl, so that no proxy closes the connection of a silent command as idle."""
 ENDS = (aiohttp.WSMsgType.CLOSE, aiohttp.WSMsgType.CLOSING, aiohttp.WSMsgType.CLOSED)
 STDIN = b"\0"
+
+
+# Limits the concurrent commands in pods behind GKE's Connect gateway, which allows ten streams for a whole fleet.
+#
+# https://cloud.google.com/kubernetes-engine/enterprise/multicluster-management/gateway/quotas
+
+
+class Streams:
+    """The commands that are open at one API server. Without a gateway, their number has no limit."""
+
+    def __init__(self, server: str) -> None:
+        self._is_gateway = (urlsplit(server).hostname or "").endswith(HOST)
+        self._free = asyncio.Semaphore(STREAMS)
+
+    @asynccontextmanager
+    async def one(self, *, only_reads: bool) -> AsyncIterator[None]:
+        """Wait for a free stream, and keep it during the block; `NotSent` if no stream becomes free in time."""
+        if not self._is_gateway:
+            yield
+            return
+        try:
+            async with asyncio.timeout(WAIT_SECONDS if only_reads else WAIT_SECONDS_OF_CHANGE):
+                await self._free.acquire()
+        except TimeoutError as error:
+            raise NotSent(
+                f"the command was not sent: {STREAMS} streams of the Connect gateway are in use"
+            ) from error
+        try:
+            yield
+        finally:
+            self._free.release()
+
+    def explaining(self, refusal: str, status: int) -> str:
+        """Return the refusal's text; after a 403 from the gateway, add the IAM permission that may be missing."""
+        return f"{refusal}; {PERMISSION}" if self._is_gateway and status == 403 else refusal
+
+
+# A WebSocket to the API server, for commands in pods.
 
 
 class WebSockets:

@@ -9,7 +9,7 @@ from replace_etcd.kubernetes.edits.patches import ChangePermit, added, guarded_p
 from replace_etcd.kubernetes.objects import Node, Pod
 from replace_etcd.models.errors import PreconditionFailed
 from replace_etcd.models.target import ReplacementTarget
-from replace_etcd.steps.toolbox import Toolbox
+from replace_etcd.runs.toolbox import Toolbox
 
 UNSCHEDULABLE = "/spec/unschedulable"
 HOLDER_PREFIX = "replace-etcd/cordon."

@@ -13,8 +13,8 @@ from replace_etcd.models.plan import Backup, Member
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.steps import BudgetInput, LeftInPlace
 from replace_etcd.models.target import ReplacementTarget
+from replace_etcd.runs.toolbox import Toolbox
 from replace_etcd.settings import Settings
-from replace_etcd.steps.toolbox import Toolbox
 
 # Fields that the server sets, and refuses or ignores in a POST: a backup with a resourceVersion cannot be created.
 SERVER_FIELDS = ("resourceVersion", "uid", "creationTimestamp", "generation", "managedFields", "selfLink")

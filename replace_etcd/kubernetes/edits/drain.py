@@ -20,9 +20,9 @@ from replace_etcd.models.plan import EMPTY_DIR_DATA, EPHEMERAL_DATA, DrainedPod
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.steps import DrainInput
 from replace_etcd.runs.approval import further_evictions, not_approved
+from replace_etcd.runs.step import report_progress
+from replace_etcd.runs.toolbox import Toolbox
 from replace_etcd.runtime.gather import gather
-from replace_etcd.steps.step import report_progress
-from replace_etcd.steps.toolbox import Toolbox
 
 BLOCKED_RETRY_SECONDS = 5.0  # kubectl's pause before it repeats an eviction that a budget blocks
 GONE_SECONDS = 600.0

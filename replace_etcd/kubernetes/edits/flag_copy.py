@@ -10,11 +10,11 @@ from replace_etcd.kubernetes.cluster import CONFIG_MAP, POD, STATEFUL_SET
 from replace_etcd.kubernetes.edits.patches import ChangePermit
 from replace_etcd.kubernetes.edits.stateful_set import flag_in_pod, flag_of, pods_of, stateful_set_name
 from replace_etcd.kubernetes.objects import ConfigMap
-from replace_etcd.kubernetes.shapes.flag_in_config_map import COPY_OF, copied_from, needs_copy, with_existing
+from replace_etcd.kubernetes.shapes.config_maps import COPY_OF, copied_from, needs_copy, with_existing
 from replace_etcd.kubernetes.shapes.pod_template import owner_reference
 from replace_etcd.models.errors import Conflict, Forbidden, Invalid, PreconditionFailed
 from replace_etcd.models.target import ReplacementTarget
-from replace_etcd.steps.toolbox import Toolbox
+from replace_etcd.runs.toolbox import Toolbox
 
 
 async def ensure_flag_copy(tools: Toolbox, permit: ChangePermit, target: ReplacementTarget) -> None:

@@ -15,7 +15,7 @@ from replace_etcd.models.errors import PreconditionFailed
 from replace_etcd.models.recovery import Target
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.target import ReplacementTarget
-from replace_etcd.steps.toolbox import Toolbox
+from replace_etcd.runs.toolbox import Toolbox
 
 ALL_PODS = "publishNotReadyAddresses"
 OURS = "replace-etcd/names-all-pods"

@@ -3,9 +3,9 @@
 from replace_etcd.kubernetes.cluster import VOLUME, Patch
 from replace_etcd.kubernetes.edits.patches import ChangePermit, added, guarded_patch, replaced, tested
 from replace_etcd.kubernetes.objects import PersistentVolume
-from replace_etcd.kubernetes.placement.storage import KEPT_FOR, RETAIN
+from replace_etcd.kubernetes.placement.binding import KEPT_FOR, RETAIN
 from replace_etcd.models.errors import NotYet
-from replace_etcd.steps.toolbox import Toolbox
+from replace_etcd.runs.toolbox import Toolbox
 
 POLICY = "persistentVolumeReclaimPolicy"
 

@@ -20,7 +20,7 @@ from replace_etcd.models.errors import NotYet
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.models.variants import ON_DELETE
-from replace_etcd.steps.toolbox import Toolbox
+from replace_etcd.runs.toolbox import Toolbox
 
 PINNED = "replace-etcd/pinned-to"
 """The annotation of a pod template, and of its pods, whose node selector for the hostname was set by replace-etcd."""

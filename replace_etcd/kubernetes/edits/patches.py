@@ -13,7 +13,7 @@ from replace_etcd.kubernetes.objects import Object, Resource, StatefulSet
 from replace_etcd.kubernetes.shapes.template_edits import applied, pointer_to
 from replace_etcd.models.errors import Conflict, Forbidden, Invalid
 from replace_etcd.models.repair import Edit
-from replace_etcd.steps.toolbox import Toolbox
+from replace_etcd.runs.toolbox import Toolbox
 
 TRIES = 8
 TOUCHED = "replace-etcd/touched"
@@ -21,7 +21,7 @@ type Change[R: Resource] = Callable[[R | None], Patch]
 
 
 class ChangePermit(Protocol):
-    """The permission to change the cluster, checked before each change. `record.fence.Attempt` implements it."""
+    """The permission to change the cluster, checked before each change. `kubernetes.record.fence.Attempt` implements it."""
 
     async def check_before_change(self) -> None:
         """Raise if another attempt has the record now; otherwise count one change as in flight."""

@@ -19,7 +19,7 @@ from replace_etcd.kubernetes.edits.stopped_pod import has_finalizer
 from replace_etcd.kubernetes.nearby import selector_text
 from replace_etcd.kubernetes.objects import Object, Pod, StatefulSet, UpdateStrategy
 from replace_etcd.kubernetes.ordinals import is_below_partition
-from replace_etcd.kubernetes.shapes.flag_in_config_map import flag_in_config_map_of, is_in_config_map
+from replace_etcd.kubernetes.shapes.config_maps import flag_in_config_map_of, is_in_config_map
 from replace_etcd.kubernetes.shapes.pod_template import flag_text_in, read_pointer, template_digest
 from replace_etcd.models.errors import PreconditionFailed
 from replace_etcd.models.failure import Failure
@@ -28,7 +28,7 @@ from replace_etcd.models.in_words import in_words
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.models.variants import ON_DELETE
-from replace_etcd.steps.toolbox import Toolbox
+from replace_etcd.runs.toolbox import Toolbox
 
 
 def stateful_set_name(target: ReplacementTarget) -> str:

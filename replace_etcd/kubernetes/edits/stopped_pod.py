@@ -11,7 +11,7 @@ from replace_etcd.kubernetes.edits.patches import ChangePermit, added, guarded_d
 from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.kubernetes.waits import wait_for
 from replace_etcd.models.errors import Conflict, NotYet
-from replace_etcd.steps.toolbox import Toolbox
+from replace_etcd.runs.toolbox import Toolbox
 
 FINALIZER = "replace-etcd/keep-stopped"
 WHY_STOPPED = "replace-etcd/why-held"

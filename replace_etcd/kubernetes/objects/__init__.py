@@ -8,6 +8,7 @@ models of the official `kubernetes` package keep only the fields of their releas
 from replace_etcd.kubernetes.objects.container import (
     Container,
     ContainerPort,
+    ContainerStatus,
     EnvSource,
     EnvVar,
     Handler,
@@ -17,12 +18,10 @@ from replace_etcd.kubernetes.objects.container import (
     Resources,
     SecurityContext,
     SourceReference,
+    Termination,
     VolumeMount,
+    Waiting,
 )
-from replace_etcd.kubernetes.objects.container_status import ContainerStatus, Termination, Waiting
-from replace_etcd.kubernetes.objects.core import ConfigMap, Event, Secret, Service
-from replace_etcd.kubernetes.objects.custom import ArgoApplication, UserCluster
-from replace_etcd.kubernetes.objects.node import Lease, Node, NodeImage, Taint
 from replace_etcd.kubernetes.objects.pod import (
     Named,
     NotFound,
@@ -31,7 +30,6 @@ from replace_etcd.kubernetes.objects.pod import (
     PodSecurityContext,
     PodTemplate,
 )
-from replace_etcd.kubernetes.objects.policies import DisruptionBudget, ResourceQuota, ResourceRule
 from replace_etcd.kubernetes.objects.resource import (
     ManagedFields,
     OwnerReference,
@@ -50,16 +48,35 @@ from replace_etcd.kubernetes.objects.selectors import (
     SpreadConstraint,
     Toleration,
 )
+from replace_etcd.kubernetes.objects.small_kinds import (
+    ArgoApplication,
+    ConfigMap,
+    DisruptionBudget,
+    Event,
+    Lease,
+    Node,
+    NodeImage,
+    ResourceQuota,
+    ResourceRule,
+    Secret,
+    Service,
+    Taint,
+    UserCluster,
+)
 from replace_etcd.kubernetes.objects.storage import (
     Claim,
+    KeyToPath,
+    MountedKeys,
+    MountedSecret,
     PersistentVolume,
+    Projection,
     Storage,
     StorageClass,
     Topology,
     TopologyLabel,
+    Volume,
 )
 from replace_etcd.kubernetes.objects.view import Object, View
-from replace_etcd.kubernetes.objects.volume import KeyToPath, MountedKeys, MountedSecret, Projection, Volume
 from replace_etcd.kubernetes.objects.workloads import (
     ControllerRevision,
     CronJob,

@@ -1,4 +1,4 @@
-"""A container as its pod or its pod template specifies it."""
+"""A container as its pod or its pod template specifies it, and as the kubelet reports it."""
 
 from collections.abc import Iterable
 from typing import Self
@@ -17,6 +17,7 @@ from replace_etcd.kubernetes.objects.view import (
     raw,
     text,
     texts,
+    time,
 )
 
 
@@ -181,3 +182,49 @@ class Container(View):
     def with_mount(self, added: Object) -> Self:
         """Return a copy with one more mount."""
         return self.with_fields({"volumeMounts": [*(mount.json for mount in self.mounts), added]})
+
+
+class Waiting(View):
+    """Why a container does not run yet."""
+
+    reason = text("reason")
+    message = text("message")
+
+
+class Termination(View):
+    """How a run of a container has ended."""
+
+    reason = text("reason")
+    message = text("message")
+    exit_code = optional(int, "exitCode")
+    started_at = time("startedAt")
+    finish_timestamp = text("finishedAt")
+    finished_at = time("finishedAt")
+
+
+class ContainerStatus(View):
+    """A container's status. Use it instead of the pod's phase, which is `Running` in a crash loop too."""
+
+    name = text("name")
+    image = text("image")
+    image_id = text("imageID")
+    restarts = number("restartCount")
+    is_ready = flag("ready")
+    has_passed_startup = optional(bool, "started")
+    user = optional(int, "user.linux.uid")
+    resources = one(Resources, "resources")
+    """The values that are in effect, which a resize in place may not have changed yet."""
+    state = raw("state")
+    is_running = exists("state.running")
+    running_since = time("state.running.startedAt")
+    is_waiting = exists("state.waiting")
+    waiting = one(Waiting, "state.waiting")
+    has_terminated = exists("state.terminated")
+    terminated = one(Termination, "state.terminated")
+    has_previous_state = flag("lastState")
+    previous_termination = one(Termination, "lastState.terminated")
+
+    @property
+    def last_termination(self) -> Termination:
+        """How the container has last ended; empty if it has never ended."""
+        return self.terminated or self.previous_termination

@@ -3,10 +3,10 @@
 from collections.abc import Iterable
 from typing import Self
 
-from replace_etcd.kubernetes.objects.container import Container, Resources, SecurityContext
-from replace_etcd.kubernetes.objects.container_status import ContainerStatus
+from replace_etcd.kubernetes.objects.container import Container, ContainerStatus, Resources, SecurityContext
 from replace_etcd.kubernetes.objects.resource import Resource
 from replace_etcd.kubernetes.objects.selectors import Affinity, SpreadConstraint, Toleration
+from replace_etcd.kubernetes.objects.storage import Volume
 from replace_etcd.kubernetes.objects.view import (
     Object,
     View,
@@ -19,7 +19,6 @@ from replace_etcd.kubernetes.objects.view import (
     text,
     time,
 )
-from replace_etcd.kubernetes.objects.volume import Volume
 
 
 class NotFound(ValueError):

@@ -1,4 +1,4 @@
-"""Predicts which PersistentVolume a new claim gets; no I/O.
+"""Predicts which PersistentVolume a new claim gets, and checks whether a bound claim is usable; no I/O.
 
 The rules are those of `FindMatchingVolume` in k8s.io/component-helpers, which the volume controller and the scheduler
 share. With `WaitForFirstConsumer` the scheduler chooses a volume on a node that can run the pod. Otherwise the volume
@@ -18,11 +18,12 @@ from replace_etcd.kubernetes.objects import (
     StorageClass,
 )
 from replace_etcd.kubernetes.placement.scheduling import matches_labels, volume_fits
-from replace_etcd.kubernetes.placement.storage import trial_claim_name
 from replace_etcd.kubernetes.quantity import quantity
 
 NO_PROVISIONER = "kubernetes.io/no-provisioner"
 NAMES_SHOWN = 5
+RETAIN = "Retain"
+KEPT_FOR = "replace-etcd/kept-for"  # on a volume that a member has left: its former user and reclaim policy
 
 
 @dataclass(frozen=True)
@@ -132,3 +133,26 @@ def _names(objects: Sequence[Resource]) -> list[str]:
 
 def _listed(objects: Sequence[Resource]) -> str:
     return ", ".join(_names(objects)[:NAMES_SHOWN])
+
+
+def trial_claim_name(claim: str) -> str:
+    """Return the name of the trial claim, which tries out the volume that this claim's successor will get."""
+    return f"{claim}-next"
+
+
+def claim_problem(claim: Claim) -> str:
+    """Return why a new pod cannot use the claim; empty if the claim is usable."""
+    if claim.is_terminating:
+        return f"claim {claim.name} is being deleted since {claim.deletion_timestamp}"
+    return "" if claim.phase in ("", "Bound") else f"claim {claim.name} is {claim.phase}, not Bound"
+
+
+def volume_problem(name: str, volume: PersistentVolume | None) -> str:
+    """Return why a new pod cannot use the PersistentVolume of a bound claim; empty if the volume is usable."""
+    if volume is None:
+        return f"PersistentVolume {name} does not exist"
+    if volume.is_terminating:
+        return f"PersistentVolume {name} is being deleted since {volume.deletion_timestamp}"
+    if volume.phase in ("Failed", "Released"):
+        return ": ".join(filter(None, [f"PersistentVolume {name} is {volume.phase}", volume.message]))
+    return ""

@@ -9,8 +9,8 @@ import re
 import shlex
 
 from replace_etcd.kubernetes.objects import Container, EnvVar, NotFound, Pod
-from replace_etcd.kubernetes.pods.copied_fields import is_from_file
 from replace_etcd.kubernetes.pods.trial_pod import image_trial, owner_of_trial
+from replace_etcd.kubernetes.pods.utility_image import is_from_file
 from replace_etcd.kubernetes.shapes.config_maps import ORIGIN, config_file_in
 from replace_etcd.kubernetes.shapes.container_options import etcd_options
 from replace_etcd.kubernetes.shapes.etcdctl_access import ROOT_PASSWORD

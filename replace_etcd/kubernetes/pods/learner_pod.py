@@ -11,10 +11,9 @@ import re
 
 from replace_etcd.kubernetes.cluster import POD
 from replace_etcd.kubernetes.objects import Container, EnvVar, Object, Pod
-from replace_etcd.kubernetes.pods.joining_config_file import join_with_config_file
 from replace_etcd.kubernetes.pods.new_pod import ADMITTED_SCC, REQUIRED_SCC
 from replace_etcd.kubernetes.pods.utility_pod import NEVER, node_affinity, pod_manifest
-from replace_etcd.kubernetes.pods.wrapper import Wrapper
+from replace_etcd.kubernetes.pods.wrapper import Wrapper, join_with_config_file
 from replace_etcd.kubernetes.shapes.config_maps import config_file_in
 from replace_etcd.kubernetes.shapes.container_options import in_manifest
 from replace_etcd.kubernetes.shapes.etcd_options import variable_of

@@ -14,8 +14,8 @@ from replace_etcd.kubernetes.waits import wait_for
 from replace_etcd.models.errors import Conflict, Forbidden, Invalid, NotTried, NotYet, PodRefused
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.remedy import Remedy
-from replace_etcd.steps.step import report_progress
-from replace_etcd.steps.toolbox import Toolbox
+from replace_etcd.runs.step import report_progress
+from replace_etcd.runs.toolbox import Toolbox
 
 NOT_PULLED = ("ErrImagePull", "ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName")
 NOT_CREATED = ("CreateContainerConfigError", "CreateContainerError")

@@ -12,11 +12,10 @@ from datetime import datetime
 from replace_etcd.kubernetes.cluster import CLAIM, NODE, POD, VOLUME
 from replace_etcd.kubernetes.nearby import FEW, nodes_around
 from replace_etcd.kubernetes.objects import ContainerStatus, Node, Object, Pod
-from replace_etcd.kubernetes.placement.nodes import node_of_volume
-from replace_etcd.kubernetes.placement.scheduling import HOSTNAME
+from replace_etcd.kubernetes.placement.scheduling import HOSTNAME, node_of_volume
 from replace_etcd.models.errors import Forbidden
+from replace_etcd.runs.toolbox import Toolbox
 from replace_etcd.runtime.gather import gather
-from replace_etcd.steps.toolbox import Toolbox
 
 FEW_SELECTORS = 5
 """With more label selectors than this, one list of all pods is cheaper for the API server than one list each."""

@@ -1,4 +1,4 @@
-"""Moves a member's next volume from the trial's claim to the member's own claim, or frees the volume again.
+"""Tries a member's next volume through a claim and a Pod of ours, and then moves it to the member's claim or frees it.
 
 A `claimRef` without a UID reserves a PersistentVolume for the next claim of that name, and Kubernetes prefers such a
 volume to any other, and to provisioning. The reference is changed while the trial's claim still exists. So the volume
@@ -6,23 +6,42 @@ is never released, and its reclaim policy never applies.
 """
 
 import asyncio
+import copy
 from dataclasses import dataclass
 
 from replace_etcd.kubernetes.cluster import CLAIM, POD, VOLUME, Kind, Patch
+from replace_etcd.kubernetes.edits.cordon import cordon_holders
 from replace_etcd.kubernetes.edits.kept_volume import POLICY
 from replace_etcd.kubernetes.edits.patches import ChangePermit, added, guarded_delete, guarded_patch, replaced
-from replace_etcd.kubernetes.objects import Claim, PersistentVolume, Pod, Resource
+from replace_etcd.kubernetes.objects import (
+    Claim,
+    Node,
+    NodeSelectorTerm,
+    Object,
+    PersistentVolume,
+    Pod,
+    Resource,
+    StatefulSet,
+)
+from replace_etcd.kubernetes.placement.node_fit import demands, obstacles_in_cluster, obstacles_on
+from replace_etcd.kubernetes.placement.scheduling import HOSTNAME
 from replace_etcd.kubernetes.pods import lifecycle
-from replace_etcd.kubernetes.pods.volume_trial import is_of_volume_trial, volume_trial_name
+from replace_etcd.kubernetes.pods.trial_pod import RUN
+from replace_etcd.kubernetes.pods.utility_pod import pod_manifest, utility_pod, utility_pod_name
 from replace_etcd.kubernetes.waits import until_gone
 from replace_etcd.models.errors import NotYet, PreconditionFailed
 from replace_etcd.models.target import ReplacementTarget
-from replace_etcd.steps.toolbox import Toolbox
+from replace_etcd.runs.toolbox import Toolbox
+from replace_etcd.settings import Settings
 
 WAS_RESERVED = "replace-etcd/reserved-for"
 """Marks a volume that was reserved for the member's claim before the trial. A rollback restores that reservation."""
 GONE_SECONDS = 60.0
 POLL_SECONDS = 0.1
+LABEL = "replace-etcd/next-volume"
+POD_NAME = "statefulset.kubernetes.io/pod-name"
+REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"
+SCHEDULING_FIELDS = ("nodeSelector", "tolerations", "priorityClassName", "runtimeClassName", "schedulerName")
 
 
 @dataclass(frozen=True)
@@ -150,3 +169,127 @@ def _is_provisioned(volume: PersistentVolume) -> bool:
 
 def _without_note(volume: PersistentVolume) -> dict[str, str]:
     return {key: value for key, value in volume.annotations.items() if key != WAS_RESERVED}
+
+
+# The claim and the Pod with which a member's next volume is tried while the member is still listed.
+#
+# The claim is the one that the StatefulSet would create, under another name. The Pod is a utility Pod that the
+# scheduler treats like the member's pod. It lacks the member's labels, because the old pod may repel them from its own
+# node.
+
+
+def volume_trial_name(target: ReplacementTarget, settings: Settings) -> str:
+    """Return the name of the Pod that mounts the next volume."""
+    return f"{utility_pod_name(target, settings)}-volume"
+
+
+def is_of_volume_trial(found: Resource) -> bool:
+    """Whether replace-etcd has created this claim or Pod to try a volume."""
+    return LABEL in found.labels
+
+
+def claim_from_template(stateful_set: StatefulSet, replica: str, name: str) -> Claim | None:
+    """Return the replica's claim as the StatefulSet controller creates it; None if that claim has no template."""
+    for template in stateful_set.claim_templates:
+        if name == f"{template.name}-{replica}":
+            metadata = {
+                "name": name,
+                "namespace": stateful_set.namespace,
+                "labels": template.labels,
+                "annotations": template.annotations,
+            }
+            return Claim({"metadata": metadata, "spec": template.spec})
+    return None
+
+
+def trial_claim(own: Claim, target: ReplacementTarget, settings: Settings) -> Claim:
+    """Return the manifest of the trial's claim, given the member's `own` next claim."""
+    labels = target.pod_labels | settings.pod_labels | own.labels | {LABEL: target.replica}
+    metadata = own.metadata | {"name": target.trial_claim, "labels": labels}
+    return Claim(
+        {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata, "spec": own.spec}
+    )
+
+
+def on_trial_claim(target: ReplacementTarget) -> ReplacementTarget:
+    """Return the target as if its data were on the trial's claim."""
+    update = {"claim": target.trial_claim, "volume_to_leave": "", "keeps_old_data": False}
+    return target.model_copy(update=update)
+
+
+def volume_trial_pod(
+    own: Pod, target: ReplacementTarget, settings: Settings, places: list[Node], *, takes_room: bool
+) -> Pod:
+    """Return the Pod that runs on one of the `places`, by the rules of the member's `own` next pod.
+
+    If it `takes_room`, it has that pod's requests and host ports, and keeps them for the member.
+    """
+    spec = utility_pod(on_trial_claim(target), settings, RUN, 0).spec
+    spec = {field: value for field, value in spec.items() if field not in (*SCHEDULING_FIELDS, "nodeName")}
+    spec |= own.spec_fields(*SCHEDULING_FIELDS)
+    spec["affinity"] = _affinity(own, target, places)
+    if takes_room:
+        spec["containers"][0] |= _room_of(own)
+    name = volume_trial_name(target, settings)
+    return pod_manifest(name, target, settings, spec, labels={LABEL: target.replica})
+
+
+def _affinity(own: Pod, target: ReplacementTarget, places: list[Node]) -> Object:
+    """Return the member's affinity, changed to ignore the old pod and to prefer any node to the old node.
+
+    `places` replaces the rules that need the member's labels: the topology spread, and other pods' anti-affinity.
+    """
+    affinity = copy.deepcopy(own.affinity.json)
+    not_the_old_pod = {"key": POD_NAME, "operator": "NotIn", "values": [target.replica]}
+    for position, rule in enumerate(own.affinity.excluded_pods):
+        if rule.selector is not None:
+            expressions = [*(expression.json for expression in rule.selector.expressions), not_the_old_pod]
+            affinity["podAntiAffinity"][REQUIRED][position]["labelSelector"]["matchExpressions"] = expressions
+
+    hosts = [node.labels.get(HOSTNAME) for node in places]
+    among_places = [{"key": HOSTNAME, "operator": "In", "values": hosts}] if all(hosts) else []
+    terms = [
+        term.json
+        | {"matchExpressions": [*(expression.json for expression in term.expressions), *among_places]}
+        for term in own.affinity.node_terms or [NodeSelectorTerm()]
+    ]
+    node_rules = affinity.setdefault("nodeAffinity", {})
+    if among_places or own.affinity.node_terms:
+        node_rules[REQUIRED] = {"nodeSelectorTerms": terms}
+    elsewhere = {"matchFields": [{"key": "metadata.name", "operator": "NotIn", "values": [target.node]}]}
+    preferred = node_rules.setdefault("preferredDuringSchedulingIgnoredDuringExecution", [])
+    preferred.append({"weight": 100, "preference": elsewhere})
+    return affinity
+
+
+def _room_of(own: Pod) -> Object:
+    """Return the fields with which one container takes as much of a node as the whole pod does."""
+    room: Object = {}
+    if requests := demands(own):
+        limits = {name: max(amount, requests[name]) for name, amount in demands(own, "limits").items()}
+        room["resources"] = {
+            "requests": {name: f"{amount:f}" for name, amount in requests.items()},
+            "limits": {name: f"{amount:f}" for name, amount in limits.items()},
+        }
+    ports = [port for container in own.lasting_containers for port in container.ports]
+    if on_host := [port.json | {"name": ""} for port in ports if port.host_port]:
+        room["ports"] = on_host
+    return room
+
+
+def has_foreign_cordon(node: Node) -> bool:
+    """Whether the node is cordoned, and not by a replacement, whose cordon ends by itself."""
+    return node.is_cordoned and not cordon_holders(node)
+
+
+def places_for(pod: Pod, nodes: list[Node], pods: list[Pod]) -> list[Node]:
+    """Return the nodes that can run the pod, ignoring its predecessor and the volume's trial among the `pods`."""
+    others = [other for other in pods if other.name != pod.name and not is_of_volume_trial(other)]
+    return [
+        node
+        for node in nodes
+        if node.is_ready
+        and not has_foreign_cordon(node)
+        and not obstacles_on(node, pod, others=others, nodes=nodes)
+        and not obstacles_in_cluster(node, pod, others=others, nodes=nodes)
+    ]

@@ -16,16 +16,16 @@ from replace_etcd.kubernetes.cluster import CLAIM, JOB, NODE, POD, Condition
 from replace_etcd.kubernetes.drill_pod import is_of_drill
 from replace_etcd.kubernetes.objects import Container, ContainerStatus, Object, Pod, Termination
 from replace_etcd.kubernetes.pods import lifecycle
-from replace_etcd.kubernetes.pods.copied_fields import container_of_trial, spec_of_trial
 from replace_etcd.kubernetes.pods.lifecycle import NOT_CREATED, NOT_PULLED
+from replace_etcd.kubernetes.pods.utility_image import container_of_trial, spec_of_trial
 from replace_etcd.kubernetes.pods.utility_pod import mounts_data, pod_manifest, unused_probes, utility_pod
 from replace_etcd.kubernetes.shapes.pod_template import owner_reference
 from replace_etcd.models.errors import Conflict, Forbidden, NotStarted
 from replace_etcd.models.recovery import Target
 from replace_etcd.models.target import UNSEEN, ReplacementTarget
-from replace_etcd.runtime.read_time import seconds_to_read
+from replace_etcd.runs.toolbox import Toolbox
+from replace_etcd.runtime.time_limit import seconds_to_read
 from replace_etcd.settings import Settings
-from replace_etcd.steps.toolbox import Toolbox
 
 LABEL = "replace-etcd/trial"
 RUN = "trial"

@@ -1,4 +1,4 @@
-"""The guarded wipe of etcd's data directory: the script, and its trial; no I/O.
+"""The guarded wipe of etcd's data directory: the script, its trial, and a listing of what it would leave; no I/O.
 
 If a running etcd loses its files, every health check passes until its next restart. So the script makes its own checks
 inside the Pod, where a lost connection cannot separate the check from the deletion: the Pod's UID and the run token
@@ -9,6 +9,8 @@ The scripts that later delete kept data are here, too. No script deletes a file 
 """
 
 import posixpath
+import re
+from dataclasses import dataclass, field
 from enum import StrEnum
 
 from replace_etcd.kubernetes.cluster import CommandResult, ReadOnly
@@ -22,9 +24,10 @@ from replace_etcd.kubernetes.pods.kept_data import (
     place_of_kept_data,
     recoveries_of,
 )
-from replace_etcd.kubernetes.pods.other_files import SAVE, SIFT, other_files_directory
+from replace_etcd.kubernetes.pods.other_files import LISTED_FILES, SAVE, SIFT, escaped, other_files_directory
 from replace_etcd.kubernetes.pods.utility_pod import DATA, STOPPED, data_directory, log_directory
 from replace_etcd.models.failure import Failure
+from replace_etcd.models.in_words import size_in_words
 from replace_etcd.models.kept_data import OTHER_FILES
 from replace_etcd.models.target import ReplacementTarget
 
@@ -210,7 +213,7 @@ Keeping the data (`$8`)
     be the only copy of some writes. So it is kept as well, with its inode in the directory's name.
 
     A history gets the link `LAST_HISTORY`, and an empty subdirectory with the history's own name. In an image without a
-    shell, `observation/kept_data.py` can only test whether a path exists; the subdirectory shows where the link leads.
+    shell, `diagnosis/observation/kept_data.py` can only test whether a path exists; the subdirectory shows where the link leads.
 
 The deletion
     `member/` is renamed to `.replaced-TOKEN`. On a full disk even that can fail, if the directory has no room for the
@@ -326,3 +329,110 @@ def why_not_wiped(answer: CommandResult) -> Failure:
     if answer.exit_code in REFUSALS:
         return Failure(cause=REFUSALS[answer.exit_code], said=printable)
     return Failure(cause=printable or f"exit code {answer.exit_code}")
+
+
+# $1 root of the volume, $2 data directory, $3 directory of the log ("" if it is member/wal). It prints
+# `space BLOCK_SIZE BLOCKS FREE INODES FREE_INODES`, `freed BYTES INODES`, `KIND KIB<tab>PATH` and `count KIND NUMBER`.
+CONTENTS = compact(
+    rf"""
+export LC_ALL=C
+root=$1 dir=$2 log=$3
+for tool in find stat du sort head; do command -v $tool >/dev/null || exit 3; done
+stat -f -c 'space %S %b %a %c %d' "$root" || exit
+exec 2>/dev/null
+entries() {{ place=$1; shift; find "$place" -mindepth 1 -maxdepth 1 ! -name lost+found "$@"; }}
+{SIFT}
+blocks() {{ stat -c '%b %B %h %F' "$1"; }}
+sweep blocks : | {{
+  bytes=0 count=0
+  while read -r blocks size links kind; do
+    # A file that has another name stays on the volume.
+    [ "$kind" = directory ] || [ "$links" = 1 ] || continue
+    bytes=$((bytes + blocks * size)) count=$((count + 1))
+  done
+  echo "freed $bytes $count"
+}}
+# Every line gets a prefix, so that a name with a line break cannot pass for another line of the output.
+largest() {{
+  sort -rn | {{
+    count=0
+    while read -r line; do
+      count=$((count + 1))
+      [ $count -gt {LISTED_FILES} ] || printf '%s %s\n' "$1" "$line"
+    done
+    echo "count $1 $count"
+  }}
+}}
+sweep : 'du -sk' | largest moved
+{{
+  entries "$dir" -name '{ANY_KEPT}' -exec du -sk {{}} +
+  path=$dir
+  while [ ${{#path}} -gt ${{#root}} ]; do
+    entries "${{path%/*}}" ! -path "$path" ! -path "$log" -exec du -sk {{}} +
+    path=${{path%/*}}
+  done
+}} | largest staying
+[ -e "$dir/member" ] ||
+  find "$root" -maxdepth 6 -type d -path '*/member/wal' ! -path '*/.replaced-*' ! -path '*/{ANY_KEPT}' \
+  -exec du -sk {{}} + | largest elsewhere
+"""
+)
+_FILE = re.compile(r"(moved|staying|elsewhere) (\d+)\t(.*)")
+
+
+@dataclass
+class Files:
+    """One category of files on the volume: the largest entries with their sizes in bytes, and the total count."""
+
+    largest: list[tuple[str, int]] = field(default_factory=list)
+    count: int = 0
+
+    def __str__(self) -> str:
+        listed = ", ".join(f"{name} ({size_in_words(size)})" for name, size in self.largest)
+        more = self.count - len(self.largest)
+        return f"{listed}, and {more} more" if more > 0 else listed
+
+
+@dataclass(frozen=True)
+class VolumeContents:
+    """The space and the files of a volume. Sizes are in bytes; `free_inodes` is None if inodes are not limited."""
+
+    size: int
+    free: int
+    free_inodes: int | None
+    freed: int
+    """The bytes that a wipe frees if it deletes the data."""
+    freed_inodes: int
+    moved: Files
+    """Entries among etcd's files that are not etcd's, and that a wipe moves."""
+    staying: Files
+    """Entries that no wipe touches."""
+    elsewhere: Files
+    """WAL directories elsewhere on the volume; searched only if the data directory has no `member/`."""
+
+
+def contents_command(root: str, directory: str, log: str = "") -> list[str]:
+    """Return the command that lists the volume, for a container that mounts the volume at `root`."""
+    return ["/bin/sh", "-c", CONTENTS, "sh", root, directory, log]
+
+
+def parse_contents(output: str, root: str) -> VolumeContents:
+    """Parse the output of `contents_command`; raise `ValueError` if it is incomplete."""
+    files = {kind: Files() for kind in ("moved", "staying", "elsewhere")}
+    numbers: dict[str, list[int]] = {}
+    for line in output.split("\n"):
+        kind, *words = line.split(" ")
+        if found := _FILE.fullmatch(line):
+            name = escaped(found[3].removeprefix(f"{root}/"))
+            files[kind].largest.append((name, int(found[2]) * 1024))
+        elif kind == "count":
+            files[words[0]].count = int(words[1])
+        elif kind in ("space", "freed"):
+            numbers[kind] = [int(word) for word in words]
+    if len(numbers) < 2:
+        raise ValueError(f"unexpected output: {output[:200]!r}")
+    block, blocks, available, inodes, free_inodes = numbers["space"]
+    freed, freed_inodes = numbers["freed"]
+    return VolumeContents(
+        block * blocks, block * available, free_inodes if inodes else None, freed, freed_inodes, **files
+    )

@@ -1,4 +1,4 @@
-"""The wrapper, which makes a new member join regardless of what its start script passes to etcd; no I/O.
+"""Makes a new member join, whatever its start script passes to etcd or its config file says; no I/O.
 
 No script is read or edited. An init container copies etcd's programs to an emptyDir, and a `subPath` mount puts the
 wrapper in the place of each program, so a script that names an absolute path reaches the wrapper too. As `etcd`, the
@@ -7,15 +7,30 @@ because the run does that. In a rehearsal it starts no etcd, writes down the opt
 The other containers with etcd's image then get the wrapper too, which logs their attempts to change the members.
 """
 
+import copy
 import shlex
 from collections.abc import Sequence
 from dataclasses import dataclass
 
 from replace_etcd.kubernetes.objects import Container, EnvVar, Object, Pod
-from replace_etcd.kubernetes.pods.joining_config_file import MEMBERS, MERGE
+from replace_etcd.kubernetes.pods.utility_pod import common_container_fields
+from replace_etcd.kubernetes.shapes.config_maps import CONFIG_FILE_VARIABLE, config_file_in
 from replace_etcd.kubernetes.shapes.etcd_options import KEPT, variable_of
 from replace_etcd.kubernetes.shapes.pod_template import mount_of_file
+from replace_etcd.models.recovery import Target
+from replace_etcd.settings import Settings
 
+CONFIG_INIT = "replace-etcd-config"
+"""The name of the volume, and of the init container."""
+MOUNT = {"name": CONFIG_INIT, "mountPath": f"/{CONFIG_INIT}"}
+MERGED_FILE = f"/{CONFIG_INIT}/etcd.yaml"
+MEMBERS = "REPLACE_ETCD_INITIAL_CLUSTER"
+# YAML's merge key accepts the first file in any layout, JSON included, and the keys after it take precedence.
+MERGE = (
+    '{ echo "<<:"; while IFS= read -r line || [ -n "$line" ]; do case $line in ---*|...*) ;;'
+    ' *) printf "  %s\\n" "$line";; esac; done <"$file" || exit; echo "initial-cluster-state: existing";'
+    f""" echo "initial-cluster: '${MEMBERS}'"; echo "discovery-srv: ''"; }} >"$merged\""""
+)
 NAME = "replace-etcd-wrapper"
 """The name of the volume, and of the init container."""
 DIRECTORY = f"/{NAME}"
@@ -172,6 +187,53 @@ for _ in 1 2 3 4 5 6 7 8 9 10; do
 done
 """
 """Waits up to 10 s for the script's background processes, which may store the member ID that only a voter reports."""
+
+
+# Lets the learner Pod's etcd join if it has a config file, which makes etcd ignore all flags and variables.
+#
+# etcd gets a second file, which merges the pod's own file with the state `existing` and the present members. The second
+# file is written last, so it does not matter what has rendered the first. Behind a start script, `wrapper.py` writes
+# it. Without a script, etcd's image may have no shell, so an init container writes it.
+
+
+def join_with_config_file(pod: Pod, members: str, target: Target, settings: Settings) -> Pod:
+    """Return the learner Pod with the second file, for an etcd that reads a config file and has no start script."""
+    etcd = pod.container_spec(target.container)
+    variables = [*(variable.json for variable in etcd.env), {"name": MEMBERS, "value": members}]
+    path = config_file_in(etcd)
+    writer = _writer(etcd, path, variables, Container(common_container_fields(target, settings)))
+    others = [container.json for container in pod.init_containers]
+    pod = pod.with_spec({"initContainers": [*others, writer]})
+    for field in etcd.only("command", "args"):
+        etcd = etcd.with_fields({field: [word.replace(path, MERGED_FILE) for word in etcd.words(field)]})
+    merged = EnvVar({"name": CONFIG_FILE_VARIABLE, "value": MERGED_FILE})
+    etcd = etcd.with_env(merged if variable.name == merged.name else variable for variable in etcd.env)
+    return pod.with_container(etcd.with_mount(MOUNT)).with_volume({"name": CONFIG_INIT, "emptyDir": {}})
+
+
+def has_fixed_members(pod: Pod) -> bool:
+    """Whether an init container has written the members into the file, so that no gate can pass them later."""
+    return any(container.name == CONFIG_INIT for container in pod.init_containers)
+
+
+def _writer(etcd: Container, path: str, variables: list[Object], of_our_pods: Container) -> Object:
+    """Return the init container. It reads the file as etcd's user, and with etcd's resources it needs no more room."""
+    mount = mount_of_file(etcd, path)
+    writer = {
+        "name": CONFIG_INIT,
+        "image": of_our_pods.image,
+        "imagePullPolicy": of_our_pods.image_pull_policy,
+        "command": ["/bin/sh", "-c", f"file=$1 merged=$2; {MERGE}", "sh", path, MERGED_FILE],
+        "env": variables,
+        "envFrom": [source.json for source in etcd.env_from],
+        "volumeMounts": [mount.json, MOUNT] if mount else [MOUNT],
+        "securityContext": of_our_pods.security_context.json | etcd.security_context.json,
+        "resources": etcd.resources.json,
+    }
+    return copy.deepcopy(writer)
+
+
+# The wrapper, which makes a new member join regardless of what its start script passes to etcd.
 
 
 @dataclass(frozen=True)

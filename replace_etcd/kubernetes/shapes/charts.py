@@ -8,9 +8,10 @@ from collections.abc import Callable, Sequence
 from itertools import takewhile
 from typing import NamedTuple
 
-from replace_etcd.kubernetes.objects import Container, EnvVar, Object, PodTemplate, StatefulSet
+from replace_etcd.kubernetes.objects import Container, EnvVar, Object, Pod, PodTemplate, StatefulSet
 from replace_etcd.kubernetes.shapes.container_options import etcd_options
-from replace_etcd.kubernetes.shapes.known_shapes import BITNAMI, recognise
+from replace_etcd.kubernetes.shapes.known_shapes import BITNAMI, RECOVERY_MARKER, recognise
+from replace_etcd.kubernetes.shapes.pod_template import expand, mount_of_file
 from replace_etcd.kubernetes.shapes.template_edits import applied, edited_template
 from replace_etcd.models.repair import Edit
 
@@ -29,6 +30,9 @@ _OF_BITNAMI_CHART = re.compile(
 """The variables that the chart writes itself. `extraEnvVars` follow the last of them."""
 BELOW_ETCD = "in the charts of Milvus, APISIX and Mayastor, etcd's values are below `etcd`"
 GLOBAL_REGISTRY = "unset `global.imageRegistry`, which overrides the registry of every image"
+VARIABLE = "ETCD_DISASTER_RECOVERY"
+DELETES = f"with {VARIABLE} on, a pod that starts without enough healthy peers deletes its data"
+_OFF = EnvVar({"name": VARIABLE, "value": "no"})
 
 
 class Image(NamedTuple):
@@ -145,3 +149,35 @@ def helm_release_of(stateful_set: StatefulSet) -> str:
         return name
     is_of_helm = "Helm" in (labels.get("app.kubernetes.io/managed-by"), labels.get("heritage"))
     return str(labels.get("app.kubernetes.io/instance") or labels.get("release") or "") if is_of_helm else ""
+
+
+# Detects and turns off ETCD_DISASTER_RECOVERY, which a chart sets for `disasterRecovery.enabled`.
+#
+# With this option, the start scripts ask the peers for `endpoint health`, which also fails during an alarm. If too few
+# peers pass, the scripts delete the data directory, and restore the newest snapshot with a command that etcd 3.6 lacks.
+
+
+def entries_in(container: Container) -> list[EnvVar]:
+    """Return the entries of the variable in `env`. The last entry applies."""
+    return [variable for variable in container.env if variable.name == VARIABLE]
+
+
+def may_be_on(container: Container) -> bool:
+    """Whether the option is on, or has a source that was not read, such as a Secret."""
+    if not (entries := entries_in(container)):
+        return bool(container.env_from and mount_of_file(container, RECOVERY_MARKER))
+    value = expand(entries[-1].value or "", container, "", "")
+    return bool(entries[-1].value_from) or "$" in value or value.lower() in ("yes", "true", "1")
+
+
+def without_option(container: Container) -> Container:
+    """Return the container without the variable."""
+    return container.with_env(variable for variable in container.env if variable.name != VARIABLE)
+
+
+def turned_off(pod: Pod) -> Pod:
+    """Return the pod with the option off, so that a step may create the pod while etcd has no quorum."""
+    return pod.with_containers(
+        container.with_env([*without_option(container).env, _OFF]) if may_be_on(container) else container
+        for container in pod.containers
+    )

@@ -6,7 +6,12 @@ from collections.abc import Callable
 from dataclasses import replace
 
 from replace_etcd.kubernetes.objects import Container, NotFound, Pod, StatefulSet
-from replace_etcd.kubernetes.shapes.config_maps import ConfigMaps, origin_of, spec_as_started
+from replace_etcd.kubernetes.shapes.config_maps import (
+    ConfigMaps,
+    find_flag_anywhere,
+    origin_of,
+    spec_as_started,
+)
 from replace_etcd.kubernetes.shapes.container_options import (
     data_directory,
     etcd_options,
@@ -21,7 +26,6 @@ from replace_etcd.kubernetes.shapes.data_directory import (
 )
 from replace_etcd.kubernetes.shapes.etcd_options import variable_of
 from replace_etcd.kubernetes.shapes.etcdctl_access import option_in_any_pod
-from replace_etcd.kubernetes.shapes.flag_in_config_map import find_flag_anywhere
 from replace_etcd.kubernetes.shapes.known_shapes import (
     KUBECEPTION,
     KnownShape,

@@ -3,5 +3,5 @@
 Each replica without a voting member joins as a learner in a Pod of ours, is promoted, and then moves into its own pod.
 `plan.py` decides whether the procedure applies, makes its checks and writes its plan, and `examination.py` reads what
 the plan needs. `verdicts.py` has the decisions of the activities, and `operations.py` their shared reads and changes.
-The activities are in `activities/recovery_departed.py`, and `workflows/recovery/add_members.py` has their order.
+The activities are in `activities/recovery/departed.py`, and `workflows/recovery/add_members.py` has their order.
 """

@@ -1,24 +1,42 @@
-"""The reads and changes that several activities of an addition share.
+"""The reads and changes of an addition: for its plan, and those that several of its activities share.
 
 They read the member list from the voters, and remove *leftovers*: listed members that are still learners, or have never
 started. They also keep a departed replica's pod stopped while its learner Pod uses the volume.
 """
 
+from dataclasses import replace
+
+from replace_etcd.diagnosis.observation.access import ReachedBy
+from replace_etcd.diagnosis.observation.files import NotRead, read_entrypoint
+from replace_etcd.diagnosis.observation.value import Observation
 from replace_etcd.etcd.client import EtcdClient, output_of
+from replace_etcd.etcd.health import ClusterHealth
 from replace_etcd.etcd.joining import NewMember
 from replace_etcd.etcd.serving import learner_pods_of
-from replace_etcd.kubernetes.cluster import CLAIM, POD
+from replace_etcd.kubernetes.cluster import CLAIM, NODE, POD
 from replace_etcd.kubernetes.edits import stopped_pod
+from replace_etcd.kubernetes.objects import Node
 from replace_etcd.kubernetes.pods import lifecycle
 from replace_etcd.kubernetes.pods.new_pod import new_pod
-from replace_etcd.models.errors import NotYet
-from replace_etcd.models.recovery import RecoveryTarget
-from replace_etcd.record.fence import Attempt
+from replace_etcd.kubernetes.record.fence import Attempt
+from replace_etcd.kubernetes.shapes.known_shapes import has_start_scripts
+from replace_etcd.models import changed
+from replace_etcd.models.errors import Forbidden, NotYet
+from replace_etcd.models.plan import Check, Judged
+from replace_etcd.models.recovery import Addition, RecoveryRequest, RecoveryTarget
 from replace_etcd.recovery.answers import ask_running_members, read_stateful_set
-from replace_etcd.recovery.members.plan import addition_of
-from replace_etcd.recovery.members.verdicts import OwnLearners, Voters, pod_to_ask
+from replace_etcd.recovery.members.plan import (
+    OwnLearners,
+    Voters,
+    addition_of,
+    addition_to,
+    check_learners,
+    members_to_schedule,
+    pod_to_ask,
+    remaining_cluster,
+)
 from replace_etcd.recovery.replicas import new_claim
-from replace_etcd.steps.toolbox import Toolbox
+from replace_etcd.runs.toolbox import Toolbox
 
 
 def recorded_learners(attempt: Attempt) -> OwnLearners:
@@ -109,3 +127,54 @@ async def keep_stopped(tools: Toolbox, attempt: Attempt, target: RecoveryTarget,
             attempt.settled()
     # Delete the pod behind a finalizer: its containers stop, and the StatefulSet cannot reuse the name.
     await stopped_pod.keep_stopped(tools, attempt, pod)
+
+
+# Reads what the plan of an addition needs: etcd's member list, the nodes, and the start scripts of etcd's image.
+#
+# Nothing is changed here, and `plan.py` judges what was read.
+
+
+async def plan_addition(tools: Toolbox, observed: Observation, request: RecoveryRequest) -> Addition | None:
+    """Return the members to add or to hand over, if the others have a quorum and the request asks for no other data."""
+    if (cluster := remaining_cluster(observed, request)) is None:
+        return None
+    listed = await EtcdClient(tools).members_by(ReachedBy.of(cluster.observed), cluster.voters[0])
+    return addition_to(cluster, listed, request)
+
+
+async def examine_learners(
+    tools: Toolbox, objects: Observation, target: RecoveryTarget, health: ClusterHealth
+) -> Judged[RecoveryTarget]:
+    """Check that learners can join the voters, whose answers are in `health`.
+
+    Return the target with what the learners need, and without clients to stop.
+    """
+    observed = replace(objects.with_answers(health), etcdctl=target.etcdctl)
+    nodes = {member.pod: await _read_node(tools, member.node) for member in members_to_schedule(target)}
+    target, checks = check_learners(observed, target, health, nodes)
+    has_scripts, script_checks = await _has_scripts(tools, observed)
+    addition = changed(addition_of(target), skips_scripts=has_scripts)
+    return Judged(changed(target, addition=addition, clients=[]), [*checks, *script_checks])
+
+
+async def _read_node(tools: Toolbox, name: str) -> Node | None:
+    """Return the node; None if it cannot be read, and then its taints are not checked."""
+    try:
+        return await tools.cluster.get(NODE, name)
+    except Forbidden:
+        return None
+
+
+async def _has_scripts(tools: Toolbox, observed: Observation) -> Judged[bool]:
+    """Return whether the image has start scripts, which a learner has to skip; refuse if that cannot be read.
+
+    Such scripts add or remove members by themselves, but in an addition only the run may add the learner.
+    """
+    if not has_start_scripts(observed.container):
+        return Judged(False, [])
+    try:
+        return Judged(bool(await read_entrypoint(tools.cluster, observed, observed.statuses)), [])
+    except NotRead as error:
+        evidence = f"it is not known whether the image has start scripts: {error}"
+        remedy = "put the voters' image back into the template"
+        return Judged(False, [Check.refuse("scripts of the image", evidence, remedy)])

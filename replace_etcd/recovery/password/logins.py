@@ -9,22 +9,21 @@ from collections.abc import Collection, Sequence
 from dataclasses import replace
 from functools import partial
 
+from replace_etcd.diagnosis.observation.access import ReachedBy
 from replace_etcd.etcd.client import EtcdClient
-from replace_etcd.etcd.command_results import answer_of
-from replace_etcd.etcd.etcdctl import USER_LIST, etcdctl
+from replace_etcd.etcd.etcdctl import USER_LIST, answer_of, etcdctl
 from replace_etcd.kubernetes.pods.utility_pod import SCRATCH, access_in_utility_pod
 from replace_etcd.kubernetes.shapes.etcdctl_access import CREDENTIALS, documented_access
 from replace_etcd.models import changed
 from replace_etcd.models.errors import CommandFailed, NotSent, PreconditionFailed, SnapshotDamaged
 from replace_etcd.models.recovery import RecoveryTarget, Target
 from replace_etcd.models.target import EtcdctlAccess
-from replace_etcd.observation.access import ReachedBy
-from replace_etcd.recovery.password.verdicts import Logins, RootLogin, pods_with
+from replace_etcd.recovery.password.plan import Logins, RootLogin, pods_with
 from replace_etcd.recovery.volumes.opened_copy import delete_copies, new_directory, opened
 from replace_etcd.recovery.volumes.root_password import LOGIN_SECONDS, Login, log_in, with_login
 from replace_etcd.recovery.volumes.volume import WAL_BYTES, MemberVolume
+from replace_etcd.runs.toolbox import Toolbox
 from replace_etcd.runtime.gather import gather
-from replace_etcd.steps.toolbox import Toolbox
 
 
 class OwnLogins:

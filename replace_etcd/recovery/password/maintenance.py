@@ -15,26 +15,26 @@ from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager, suppress
 from urllib.parse import urlsplit
 
+from replace_etcd.diagnosis.observation.value import Observation
 from replace_etcd.diagnosis.repair.service import PEER_PORT
 from replace_etcd.kubernetes.objects import ConfigMap, Container, EnvVar, NotFound, Pod, Volume, VolumeMount
 from replace_etcd.kubernetes.pods import lifecycle
 from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.kubernetes.pods.utility_pod import DATA
+from replace_etcd.kubernetes.record.fence import Attempt
 from replace_etcd.kubernetes.shapes.config_maps import spec_as_started
 from replace_etcd.kubernetes.shapes.container_options import in_manifest
 from replace_etcd.kubernetes.shapes.pod_template import expand, mount_of_file
 from replace_etcd.models.errors import NotYet, PreconditionFailed, ReplacementError
 from replace_etcd.models.recovery import RecoveryMember, RecoveryTarget
-from replace_etcd.observation.value import Observation
-from replace_etcd.record.fence import Attempt
 from replace_etcd.recovery.volumes.opened_copy import QUOTA, OpenedCopy, new_directory
 from replace_etcd.recovery.volumes.pod import ETCD, recovery_pod
 from replace_etcd.recovery.volumes.pods import until_ready, with_its_pod
 from replace_etcd.recovery.volumes.volume import MemberVolume, error_in
-from replace_etcd.runtime.read_time import seconds_to_read
+from replace_etcd.runs.step import reporting
+from replace_etcd.runs.toolbox import Toolbox
+from replace_etcd.runtime.time_limit import seconds_to_read
 from replace_etcd.settings import Settings
-from replace_etcd.steps.step import reporting
-from replace_etcd.steps.toolbox import Toolbox
 
 PEER_FILES = (
     *("peer-cert-file", "peer-key-file", "peer-trusted-ca-file", "peer-crl-file"),

@@ -27,6 +27,8 @@ from replace_etcd.diagnosis.changes.earlier_data import (
 )
 from replace_etcd.diagnosis.etcd_start import may_restore
 from replace_etcd.diagnosis.evidence.pending_changes import edited_template
+from replace_etcd.diagnosis.observation.replica import RELEASED_VOLUMES
+from replace_etcd.diagnosis.observation.value import NO_TEMPLATES, Observation
 from replace_etcd.diagnosis.repair.never_formed import move_that_hides_data
 from replace_etcd.etcd.quorum import quorum
 from replace_etcd.kubernetes.objects import Claim, PodTemplate
@@ -38,8 +40,6 @@ from replace_etcd.models.plan import Check, Judged
 from replace_etcd.models.recovery import RecoveryMember
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.repair import Repair
-from replace_etcd.observation.replica import RELEASED_VOLUMES
-from replace_etcd.observation.value import NO_TEMPLATES, Observation
 from replace_etcd.recovery.volumes.search import Searched
 
 NAME = "earlier data"

@@ -15,12 +15,14 @@ The fields of a `Repair`:
 from replace_etcd.diagnosis.advice.combined import advises_repair
 from replace_etcd.diagnosis.causes.table import incident_of
 from replace_etcd.diagnosis.changes.quota import in_mebibytes
+from replace_etcd.diagnosis.observation.access import client_secrets
+from replace_etcd.diagnosis.observation.value import Observation
 from replace_etcd.diagnosis.repair.alarms import why_alarm_may_return
 from replace_etcd.diagnosis.repair.decision import check_restarts, has_spare_voter, repair_of
 from replace_etcd.etcd.quorum import quorum
-from replace_etcd.kubernetes.shapes.disaster_recovery import VARIABLE
-from replace_etcd.kubernetes.shapes.edit_words import changes_in_words, field_in_words
+from replace_etcd.kubernetes.shapes.charts import VARIABLE
 from replace_etcd.kubernetes.shapes.known_shapes import RECOVERY_MARKER
+from replace_etcd.kubernetes.shapes.template_edits import changes_in_words, field_in_words
 from replace_etcd.models import changed
 from replace_etcd.models.errors import PreconditionFailed
 from replace_etcd.models.etcd_diagnosis import ActionKind, Cure, EtcdDiagnosis
@@ -29,8 +31,6 @@ from replace_etcd.models.plan import SNAPSHOT, Check
 from replace_etcd.models.recovery import Action, RecoveryRequest, RecoveryTarget, procedure_of_repair
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.repair import Repair, Space
-from replace_etcd.observation.access import client_secrets
-from replace_etcd.observation.value import Observation
 from replace_etcd.recovery.target import refuse_rights
 from replace_etcd.settings import Settings
 

@@ -13,18 +13,21 @@ from dataclasses import dataclass, field
 from replace_etcd.diagnosis.changes.owners import remedy_to_pause
 from replace_etcd.diagnosis.evidence.hooks import has_hook
 from replace_etcd.diagnosis.evidence.pod import IMAGE_REASONS
+from replace_etcd.diagnosis.observation.replica import recent_log
+from replace_etcd.diagnosis.observation.value import MemberEvidence
 from replace_etcd.diagnosis.repair.never_formed import has_history
 from replace_etcd.diagnosis.waiting import EtcdWatch, PodWatch
-from replace_etcd.kubernetes.cluster import POD, Patch
+from replace_etcd.kubernetes.cluster import POD, Patch, now_of
 from replace_etcd.kubernetes.edits.halted_rollout import halting
 from replace_etcd.kubernetes.edits.patches import guarded_delete
 from replace_etcd.kubernetes.held_back_pods import create_held_back_pods, held_back, must_have_claims
 from replace_etcd.kubernetes.objects import Pod, StatefulSet
+from replace_etcd.kubernetes.record.fence import Attempt
+from replace_etcd.kubernetes.record.watchdog import beside, keep_stateful_set_edited
 from replace_etcd.kubernetes.shapes.data_directory import data_ends_with_pod
-from replace_etcd.membership.refusals import Refusals
-from replace_etcd.membership.restart import OTHERS_SECONDS
-from replace_etcd.membership.stop_guard import prepare_stop, until_safe_to_restart_together
+from replace_etcd.membership.stop_guard import OTHERS_SECONDS, prepare_stop, until_safe_to_restart_together
 from replace_etcd.membership.stop_rules import Stop
+from replace_etcd.membership.successors import Refusals
 from replace_etcd.models.errors import (
     CannotStart,
     ChangeReverted,
@@ -36,18 +39,13 @@ from replace_etcd.models.errors import (
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.recovery import RecoveryTarget
 from replace_etcd.models.variants import ON_DELETE
-from replace_etcd.observation.replica import now_of, recent_log
-from replace_etcd.observation.value import MemberEvidence
-from replace_etcd.record.fence import Attempt
-from replace_etcd.record.watchdog import beside, keep_stateful_set_edited
 from replace_etcd.recovery.answers import read_stateful_set
 from replace_etcd.recovery.repair.plan import repair_in
 from replace_etcd.recovery.repair.state import EtcdState, read_state
 from replace_etcd.recovery.repair.verdicts import first_to_restart, must_know_members
-from replace_etcd.runtime.backoff import pause_after
-from replace_etcd.runtime.polling import polls
-from replace_etcd.steps.step import report_progress
-from replace_etcd.steps.toolbox import Toolbox
+from replace_etcd.runs.step import report_progress
+from replace_etcd.runs.toolbox import Toolbox
+from replace_etcd.runtime.polling import pause_after, polls
 
 PAUSE_SECONDS = 1.0
 """The least pause between two reads of the state, each of which costs an exec in every member's pod."""

@@ -10,6 +10,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 from replace_etcd.diagnosis.evidence.member_state import States, may_serve
+from replace_etcd.diagnosis.observation.whole_etcd import revisions_of
 from replace_etcd.etcd.etcdctl import alarms_in, belongs_to
 from replace_etcd.etcd.serving import Serving, read_serving
 from replace_etcd.kubernetes.edits.stateful_set import pods_of
@@ -17,9 +18,8 @@ from replace_etcd.kubernetes.objects import ControllerRevision, Pod, StatefulSet
 from replace_etcd.kubernetes.shapes import probes
 from replace_etcd.kubernetes.shapes.admission import as_stated, template_of
 from replace_etcd.models.recovery import RecoveryTarget
-from replace_etcd.observation.whole_etcd import revisions_of
 from replace_etcd.recovery.answers import ANSWER_SECONDS, read_stateful_set, read_states
-from replace_etcd.steps.toolbox import Toolbox
+from replace_etcd.runs.toolbox import Toolbox
 
 
 @dataclass(frozen=True)

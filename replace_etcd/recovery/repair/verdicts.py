@@ -12,15 +12,14 @@ from replace_etcd.diagnosis.changes.quota import FULL
 from replace_etcd.diagnosis.evidence.member_state import unasked
 from replace_etcd.diagnosis.repair.decision import has_spare_voter
 from replace_etcd.diagnosis.repair.defragmentation import has_corrupt_alarm
-from replace_etcd.etcd.command_results import denial_in, error_message
-from replace_etcd.etcd.etcdctl import MemberStatus
+from replace_etcd.etcd.etcdctl import MemberStatus, denial_in, error_message
 from replace_etcd.etcd.quorum import quorum
 from replace_etcd.etcd.serving import Serving
 from replace_etcd.kubernetes.cluster import CommandResult
 from replace_etcd.kubernetes.edits.stateful_set import has_other_revision
 from replace_etcd.kubernetes.objects import Object, Pod, StatefulSet
 from replace_etcd.kubernetes.ordinals import ordinal_of
-from replace_etcd.kubernetes.shapes import disaster_recovery
+from replace_etcd.kubernetes.shapes import charts
 from replace_etcd.kubernetes.shapes.template_edits import applied, is_applied, orphaned_words
 from replace_etcd.models.errors import NotYet, PreconditionFailed
 from replace_etcd.models.etcd_diagnosis import ClusterCause, Cure, EtcdDiagnosis
@@ -55,7 +54,7 @@ def edits_to_make(document: Object, edits: Sequence[Edit], *, is_strict: bool) -
 
 def changes_disaster_recovery(edits: Sequence[Edit]) -> bool:
     """Whether an edit changes ETCD_DISASTER_RECOVERY, with which a chart's pod without healthy peers deletes data."""
-    return any(disaster_recovery.VARIABLE in edit.path for edit in edits)
+    return any(charts.VARIABLE in edit.path for edit in edits)
 
 
 def is_healthy(state: EtcdState, member_pods: Sequence[str]) -> bool:
@@ -254,7 +253,7 @@ def may_healer_start_rollout(healers: Sequence[Healer], stateful_set: StatefulSe
 
 def undoable_while_unhealthy(repair: Repair, edits: Sequence[Edit]) -> list[Edit]:
     """Return the edits to undo, leaving ETCD_DISASTER_RECOVERY suspended: with it on, a pod could delete its data."""
-    return [edit for edit in edits if disaster_recovery.VARIABLE not in edit.path or edit in repair.edits]
+    return [edit for edit in edits if charts.VARIABLE not in edit.path or edit in repair.edits]
 
 
 def pods_to_restart_in_rollback(repair: Repair, state: EtcdState) -> dict[str, str]:

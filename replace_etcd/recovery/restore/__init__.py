@@ -5,6 +5,6 @@ those that have to be replaced, `renaming` finds stale peer URLs, and `ranking` 
 need and the loss, and writes the plan. `source_snapshot` saves the source, `postponed_copy` decides when the worker
 gets a copy, and `restored_data` restores it on each volume. `part` is the restore's part of the target, and `verdicts`
 has the decisions of the steps. `only_copy` lets a replacement read a volume in the same way. The steps are in
-`activities/recovery_data.py`, `recovery_workloads.py` and `recovery_cluster.py`, and their order is in
+`activities/recovery/data.py`, `recovery_workloads.py` and `recovery_cluster.py`, and their order is in
 `workflows/recovery/restore.py`.
 """

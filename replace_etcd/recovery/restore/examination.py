@@ -32,9 +32,9 @@ from replace_etcd.recovery.restore import ranking
 from replace_etcd.recovery.restore.soundness import Soundness
 from replace_etcd.recovery.restore.source import OpenedReplay, Reader, problems_of
 from replace_etcd.recovery.restore.witness import VolumeWitness
+from replace_etcd.recovery.volumes.comparison import is_replayable
 from replace_etcd.recovery.volumes.files import has_users
 from replace_etcd.recovery.volumes.volume import MemberVolume
-from replace_etcd.recovery.volumes.whole_log import is_replayable
 from replace_etcd.runtime.gather import gather
 
 SLOW_TO_OPEN = 2**26

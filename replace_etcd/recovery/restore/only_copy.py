@@ -10,8 +10,7 @@ from functools import partial
 from typing import NamedTuple
 
 from replace_etcd.etcd.histories import Comparison, Relation, compare
-from replace_etcd.etcd.key_counts import KeyCounts, describe_data
-from replace_etcd.etcd.running_member import RunningMember
+from replace_etcd.etcd.running_member import KeyCounts, RunningMember, describe_data
 from replace_etcd.etcd.survivors import Survivors, pods_of_survivors
 from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.models.recovery import RecoveryMember, RecoveryTarget
@@ -19,10 +18,10 @@ from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.recovery.etcd_files.replays import DataFiles, drop_idle_forks
 from replace_etcd.recovery.restore.examination import last_written
 from replace_etcd.recovery.restore.witness import UNREADABLE, VolumeWitness
+from replace_etcd.recovery.volumes.comparison import LocalDatabase
 from replace_etcd.recovery.volumes.files import read_databases, read_log
-from replace_etcd.recovery.volumes.rows import LocalDatabase
 from replace_etcd.recovery.volumes.volume import MemberVolume
-from replace_etcd.steps.toolbox import Toolbox
+from replace_etcd.runs.toolbox import Toolbox
 
 LAST_LEAVES = 4
 

@@ -27,7 +27,7 @@ from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.repair import Repair
 from replace_etcd.recovery.actions import start_clause, stop_clause
 from replace_etcd.recovery.need import NEEDED
-from replace_etcd.recovery.peer_urls.plan import new_peer_urls
+from replace_etcd.recovery.peer_urls import new_peer_urls
 from replace_etcd.recovery.repair.plan import of_changes, of_return
 from replace_etcd.recovery.restore import ranking
 from replace_etcd.recovery.restore.part import Restore, restore_in

@@ -14,8 +14,8 @@ from dataclasses import dataclass
 from enum import StrEnum
 
 from replace_etcd.etcd.histories import EMPTY_REVISION, Relation
-from replace_etcd.etcd.key_counts import describe_data
 from replace_etcd.etcd.quorum import quorum
+from replace_etcd.etcd.running_member import describe_data
 from replace_etcd.models import changed
 from replace_etcd.models.in_words import counted
 from replace_etcd.models.recovery import Candidate, Reading, VolumeFacts, is_kept

@@ -8,16 +8,15 @@ restore. A *renaming* lists the old and the new URL of each such member.
 from collections.abc import Collection, Mapping, Sequence
 from functools import partial
 
+from replace_etcd.diagnosis.observation.originals import originals_at
 from replace_etcd.etcd.client import EtcdClient
-from replace_etcd.etcd.command_results import answer_of
-from replace_etcd.etcd.etcdctl import MemberStatus
+from replace_etcd.etcd.etcdctl import MemberStatus, answer_of
 from replace_etcd.etcd.quorum import quorum
 from replace_etcd.kubernetes.shapes.dns_names import DnsNames
 from replace_etcd.models.recovery import RecoveryTarget, Renaming
-from replace_etcd.observation.originals import originals_at
 from replace_etcd.recovery.answers import ANSWER_SECONDS, with_quorum
 from replace_etcd.recovery.etcd_files.replays import DataFiles
-from replace_etcd.recovery.peer_urls.plan import Listed, changes_of
+from replace_etcd.recovery.peer_urls import Listed, changes_of
 from replace_etcd.recovery.restore import ranking
 from replace_etcd.recovery.restore.examination import Examination
 from replace_etcd.recovery.volumes.files import read_databases, read_identity

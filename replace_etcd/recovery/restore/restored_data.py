@@ -5,20 +5,144 @@ once it has the complete restored directory. No member uses that directory befor
 """
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
 from pathlib import Path
+from typing import NamedTuple
+from urllib.parse import urlsplit
 
-from replace_etcd.models.errors import SnapshotDamaged
+from replace_etcd.diagnosis.repair.service import PEER_PORT
+from replace_etcd.kubernetes.pods.utility_pod import SCRATCH
+from replace_etcd.kubernetes.record.fence import Attempt
+from replace_etcd.models.errors import CommandFailed, NotYet, PreconditionFailed, SnapshotDamaged
 from replace_etcd.models.recovery import RecoveryTarget
 from replace_etcd.models.result import Snapshot
-from replace_etcd.record.fence import Attempt
+from replace_etcd.recovery.etcd_files.database import BucketRow, Damaged, File, states_of
 from replace_etcd.recovery.restore.part import restore_in
-from replace_etcd.recovery.volumes.distribution import distribute, state_in, state_on_worker
+from replace_etcd.recovery.volumes.directory import continue_log
 from replace_etcd.recovery.volumes.fetching import fetch_snapshot
+from replace_etcd.recovery.volumes.opened_copy import OpenedCopy, delete_copies, new_directory, opened
 from replace_etcd.recovery.volumes.pods import mount
-from replace_etcd.recovery.volumes.volume import SOURCE, MemberVolume
+from replace_etcd.recovery.volumes.volume import SOURCE, WAL_BYTES, MemberVolume
+from replace_etcd.runs.toolbox import Toolbox
 from replace_etcd.runtime.gather import gather
-from replace_etcd.steps.toolbox import Toolbox
+
+WITHOUT_REVISION = (b"alarm", b"auth", b"cluster")
+"""The buckets that may change without a new revision: the alarms, the authentication and etcd's version."""
+
+
+# Brings the source's snapshot into each recovery Pod that lacks it, before a restore prepares the volumes.
+#
+# Each recovery Pod keeps the snapshot at the path `SOURCE`. The snapshot goes from Pod to Pod if possible. The images
+# may have no network tool but etcd, so a Pod that has the snapshot opens it, and the other Pods take their snapshots of
+# that copy. If that fails, as under a NetworkPolicy, the worker uploads its own file through the API server.
+#
+# The *state* of a snapshot is its `DataIdentity`, which shows whether a Pod has the right data.
+
+
+class DataIdentity(NamedTuple):
+    """Identifies a snapshot's data. The file's checksum would not, because it differs between snapshots of one copy."""
+
+    last_rows: list[BucketRow]
+    buckets: list[dict[bytes, bytes]]
+
+
+async def state_in(volume: MemberVolume) -> DataIdentity | None:
+    """Return the state of a Pod's snapshot; None if the Pod has none that can be read."""
+    size = await volume.size_of(SOURCE)
+    return await _state_of(volume.database_file(SOURCE, size)) if size else None
+
+
+async def state_on_worker(path: Path) -> DataIdentity | None:
+    """Return the state of the worker's file; None if there is no such file."""
+
+    async def read(offset: int, size: int) -> bytes:
+        with await asyncio.to_thread(path.open, "rb") as file:
+            file.seek(offset)
+            return await asyncio.to_thread(file.read, size)
+
+    if not await asyncio.to_thread(path.is_file):
+        return None
+    return await _state_of(File(str(path), (await asyncio.to_thread(path.stat)).st_size, read))
+
+
+async def _state_of(file: File) -> DataIdentity | None:
+    states, _ = await states_of(file.path, file)
+    if newest := next((state for state in states if not state.is_previous), None):
+        with suppress(Damaged):
+            return DataIdentity(
+                newest.last_rows[:1], [await newest.bucket(name) for name in WITHOUT_REVISION]
+            )
+    return None
+
+
+async def distribute(
+    wanted: DataIdentity,
+    volumes: Sequence[MemberVolume],
+    receivers: Sequence[MemberVolume],
+    on_worker: Callable[[], Awaitable[Path]],
+) -> None:
+    """Give each of the receivers a snapshot with the `wanted` state.
+
+    If none of the `volumes` has that snapshot, the first receiver gets the worker's file, whose path `on_worker`
+    returns. One Pod then serves the others, and each receiver that still lacks the state gets the worker's file too.
+    """
+    states = await gather(*map(state_in, volumes))
+    having = [volume for volume, state in zip(volumes, states, strict=True) if state == wanted]
+    lacking = [receiver for receiver in receivers if receiver not in having]
+    await gather(*(delete_copies(receiver, SOURCE) for receiver in lacking))
+    if lacking and not having:
+        having.append(lacking.pop(0))
+        await _upload(await on_worker(), having[0])
+    if lacking:
+        await _send_between_pods(having[0], lacking)
+        states = await gather(*map(state_in, lacking))
+        lacking = [receiver for receiver, state in zip(lacking, states, strict=True) if state != wanted]
+    if lacking:
+        path = await on_worker()
+        await gather(*(_upload(path, receiver) for receiver in lacking))
+
+
+async def _send_between_pods(giver: MemberVolume, receivers: Sequence[MemberVolume]) -> None:
+    """Open the giver's snapshot as a copy, and let each receiver take a snapshot of that copy.
+
+    Failures are ignored, because the caller checks each receiver afterwards, and falls back to the worker's file.
+    """
+    size = await giver.size_of(SOURCE)
+    directory = new_directory()
+
+    async def receive(copy: OpenedCopy, volume: MemberVolume) -> None:
+        with suppress(CommandFailed, PreconditionFailed):
+            await volume.must_have_room(SCRATCH, size)
+            await copy.save_in(volume, SOURCE)
+
+    with suppress(CommandFailed, NotYet, PreconditionFailed, SnapshotDamaged):
+        await delete_copies(giver)
+        await giver.must_have_room(SCRATCH, size + WAL_BYTES)
+        await giver.restore(SOURCE, directory)
+        # No entries are replayed. This only keeps the copy's leases from expiring and deleting their keys.
+        await continue_log(giver, directory, (), {}, is_restored=True)
+        async with opened(giver, directory, port_for_pods=_port_for_pods(giver)) as copy:
+            await gather(*(receive(copy, receiver) for receiver in receivers))
+    await delete_copies(giver)
+
+
+def _port_for_pods(volume: MemberVolume) -> int:
+    """Return the port on which the copy serves other Pods: the peer port, which a NetworkPolicy for etcd allows.
+
+    On the host's network the member itself may listen there, so return 0, which stands for a random port.
+    """
+    port = urlsplit(volume.member.peer_url.partition(",")[0]).port or PEER_PORT
+    return 0 if volume.has_host_network else port
+
+
+async def _upload(path: Path, volume: MemberVolume) -> None:
+    await volume.shell("deleting a snapshot", 'rm -f "$1" "$1.part"', SOURCE)
+    await volume.must_have_room(SCRATCH, (await asyncio.to_thread(path.stat)).st_size)
+    await volume.send(path, SOURCE)
+
+
+# Brings the source's snapshot to each volume, and restores it there beside the member's data.
 
 
 async def copy_to_worker(

@@ -15,6 +15,8 @@ from typing import IO, NamedTuple
 
 from replace_etcd.etcd.etcdctl import MemberStatus
 from replace_etcd.etcd.histories import EMPTY_REVISION
+from replace_etcd.etcd.snapshot.file import DIGEST, SECTOR, size_of_database, unpacked
+from replace_etcd.etcd.snapshot.on_worker import host
 from replace_etcd.kubernetes.pods.utility_pod import SCRATCH
 from replace_etcd.models.errors import CommandFailed, PreconditionFailed, SnapshotDamaged
 from replace_etcd.models.failure import as_line
@@ -22,6 +24,7 @@ from replace_etcd.models.recovery import THE_FILE, Candidate, Reading, RecoveryT
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.recovery.etcd_files.database import Database, metas_in
 from replace_etcd.recovery.etcd_files.replays import DataFiles, Replay, drop_idle_forks, replays_of
+from replace_etcd.recovery.volumes.comparison import LocalDatabase
 from replace_etcd.recovery.volumes.directory import build, continue_log
 from replace_etcd.recovery.volumes.files import read_databases, read_log
 from replace_etcd.recovery.volumes.opened_copy import (
@@ -31,13 +34,9 @@ from replace_etcd.recovery.volumes.opened_copy import (
     opened,
     room_to_open,
 )
-from replace_etcd.recovery.volumes.rows import LocalDatabase
 from replace_etcd.recovery.volumes.volume import CHUNK_BYTES, KILLED, WAL_BYTES, MemberVolume
 from replace_etcd.runtime.gather import gather
 from replace_etcd.settings import Settings
-from replace_etcd.snapshot.archive import unpacked
-from replace_etcd.snapshot.file import DIGEST, SECTOR, size_of_database
-from replace_etcd.snapshot.on_worker import host
 
 OF_THE_POD = ("no space left on device", "cannot allocate memory", "disk quota exceeded")
 """Errors that are caused by the Pod's resources, and so say nothing about the data."""

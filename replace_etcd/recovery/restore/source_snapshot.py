@@ -1,4 +1,4 @@
-"""Saves the source's snapshot in a recovery Pod, and checks that there is room to restore that snapshot.
+"""Saves the source's snapshot in a recovery Pod, checks the room to restore it, and decides when it is copied.
 
 Only the opened copy of the source is changed here, never a member's data. If members serve, a snapshot of their data is
 kept, too.
@@ -8,10 +8,17 @@ the member's volume, and `SCRATCH` is temporary space.
 """
 
 import asyncio
+import hashlib
 from collections.abc import Collection, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from pathlib import Path
 
+from replace_etcd.etcd.snapshot.file import mebibytes
+from replace_etcd.etcd.snapshot.on_worker import directory_problem, host
+from replace_etcd.kubernetes.cluster import POD
+from replace_etcd.kubernetes.pods.gated_pod import containers_with_snapshot
+from replace_etcd.kubernetes.pods.learner_pod import learner_pod_name
 from replace_etcd.kubernetes.pods.utility_pod import CLIENT_DIRECTORY, DATA, SCRATCH
 from replace_etcd.models import changed
 from replace_etcd.models.errors import CommandFailed, PreconditionFailed
@@ -20,17 +27,23 @@ from replace_etcd.models.large_database import check_size
 from replace_etcd.models.plan import Check, Judged
 from replace_etcd.models.recovery import Reading, RecoveryRequest, RecoveryTarget
 from replace_etcd.models.remedy import Remedy
+from replace_etcd.models.result import Snapshot
+from replace_etcd.models.steps import SnapshotToCopy
 from replace_etcd.recovery.etcd_files.database import states_of
 from replace_etcd.recovery.restore import ranking
 from replace_etcd.recovery.restore.examination import Examination
 from replace_etcd.recovery.restore.part import restore_in, with_restore
+from replace_etcd.recovery.restore.source import file_of
+from replace_etcd.recovery.volumes.fetching import name_of_copy
 from replace_etcd.recovery.volumes.opened_copy import OpenedCopy, delete_copies
+from replace_etcd.recovery.volumes.pod import SHELL
 from replace_etcd.recovery.volumes.root_password import objection_to_password
 from replace_etcd.recovery.volumes.volume import RUNNING, SOURCE, WAL_BYTES, MemberVolume
+from replace_etcd.runs.situations import remedy_to_fetch_snapshot
+from replace_etcd.runs.step import reporting
+from replace_etcd.runs.toolbox import Toolbox
 from replace_etcd.runtime.gather import gather
-from replace_etcd.snapshot.file import mebibytes
-from replace_etcd.snapshot.on_worker import directory_problem
-from replace_etcd.steps.step import reporting
+from replace_etcd.settings import Settings
 
 WORTH_DEFRAGMENTING = 2**24
 
@@ -192,3 +205,78 @@ async def check_room(target: RecoveryTarget, volumes: Sequence[MemberVolume], si
         remedy = Remedy.of("raise --quota-backend-bytes in the pod template").then_start_again()
         checks.append(Check.refuse("quota", evidence, remedy))
     return checks
+
+
+# Decides whether the source's snapshot may be copied to the worker after the restore, to shorten the outage.
+#
+# The snapshot is first saved in a recovery Pod. Its transfer to the worker is not postponed if that Pod is about to be
+# replaced, or if old data will not stay on its volume (`gives_data_up`), so that only the worker's copy would keep it.
+
+
+async def postponed_copy(
+    settings: Settings, target: RecoveryTarget, request: RecoveryRequest, holder: MemberVolume
+) -> SnapshotToCopy | Snapshot | None:
+    """Return the copy to make once etcd serves; None if the restore has to wait for the copy.
+
+    The file of `--from-snapshot` needs no copy, and is returned as a `Snapshot`. The Pod of `holder` has the source's
+    snapshot. If that Pod does not mount its volume yet, it is replaced after the members stop, and loses the snapshot.
+    """
+    restore = restore_in(target)
+    # A provisional restore reads the volumes again after the members stop, and then saves a new snapshot.
+    loses_snapshot = not (holder.has_data or restore.is_provisional)
+    if request.dry_run or restore.source is None or target.gives_data_up or loses_snapshot:
+        return None
+    if request.from_snapshot:
+        path, _ = await asyncio.to_thread(file_of, settings, request.from_snapshot)
+        return await asyncio.to_thread(_describe_file, path, restore.source.revision)
+    size = await holder.size_of(SOURCE)
+    name = name_of_copy(target, "recovery")
+    return SnapshotToCopy(
+        user_cluster=target.user_cluster,
+        pod=holder.pod_name,
+        pod_uid=holder.pod_uid,
+        containers=[SHELL],
+        path_in_pod=SOURCE,
+        snapshot=Snapshot(host=host(), path=name, size=size, sha256="", revision=restore.source.revision),
+    )
+
+
+def _describe_file(path: Path, revision: int) -> Snapshot:
+    """Describe a snapshot file by its checksum and its resolved path.
+
+    Local mode links the person's file into the snapshot directory, and removes that link after the run.
+    """
+    with path.open("rb") as file:
+        sha256 = hashlib.file_digest(file, "sha256").hexdigest()
+        return Snapshot(
+            host=host(), path=str(path.resolve()), size=file.tell(), sha256=sha256, revision=revision
+        )
+
+
+# Keeps a restore from deleting a snapshot that may be better than its source.
+#
+# The learner Pod of an unfinished replacement may have the only copy of the snapshot from before the removal, and a
+# restore deletes that Pod. A survivor with a sound database and a whole log has everything that the snapshot has.
+
+
+async def check_snapshot_of_replacement(
+    tools: Toolbox, target: RecoveryTarget, request: RecoveryRequest
+) -> list[Check]:
+    """Refuse a damaged or incomplete source that nobody has named, while a learner Pod has a snapshot."""
+    restore = restore_in(target)
+    source, doubted = restore.source, restore.loss.uncounted if restore.loss else []
+    if source is None or request.named_source or not {source.name, source.pod}.intersection(doubted):
+        return []
+    for name in map(learner_pod_name, target.member_pods):
+        pod = await tools.cluster.get(POD, name, target.user_cluster)
+        if pod and (containers := containers_with_snapshot(pod)):
+            evidence = (
+                f"the data of {source.name} is damaged or incomplete, and the restore would delete pod {name},"
+                " which may have the only snapshot from before the removal"
+            )
+            fetch = remedy_to_fetch_snapshot(target.user_cluster, name, containers, f"{SCRATCH}/*.db")
+            remedy = fetch.otherwise(
+                f"if you prefer the damaged data, start again with --source {source.name}"
+            )
+            return [Check.refuse("source", evidence, remedy)]
+    return []

@@ -9,19 +9,19 @@ from collections.abc import Mapping, Sequence
 
 from replace_etcd.kubernetes.cluster import CLAIM
 from replace_etcd.kubernetes.objects import NotFound
+from replace_etcd.kubernetes.record.fence import Attempt
 from replace_etcd.models import changed
 from replace_etcd.models.data_volume import ClaimedVolume
 from replace_etcd.models.plan import Check, Judged, any_refusal
 from replace_etcd.models.recovery import RecoveryTarget
 from replace_etcd.models.remedy import Remedy
-from replace_etcd.record.fence import Attempt
 from replace_etcd.recovery.answers import read_stateful_set
 from replace_etcd.recovery.replicas import must_have_new_volumes, without_volume
 from replace_etcd.recovery.target import check_rights
 from replace_etcd.recovery.volumes.pods import CannotMount, mount
 from replace_etcd.recovery.volumes.volume import MemberVolume
+from replace_etcd.runs.toolbox import Toolbox
 from replace_etcd.runtime.gather import gather
-from replace_etcd.steps.toolbox import Toolbox
 
 
 async def mount_usable(

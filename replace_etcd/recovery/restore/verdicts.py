@@ -10,6 +10,7 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from replace_etcd.diagnosis.advice.unknown_members import AFTER_SILENCE
+from replace_etcd.etcd import first_ids
 from replace_etcd.etcd.etcdctl import MemberStatus
 from replace_etcd.etcd.histories import EMPTY_REVISION
 from replace_etcd.etcd.quorum import quorum
@@ -28,7 +29,6 @@ from replace_etcd.models.recovery import (
 )
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.recovery.answers import with_quorum
-from replace_etcd.recovery.etcd_files import identity
 from replace_etcd.recovery.etcd_files.replays import DataFiles
 from replace_etcd.recovery.restore import ranking
 from replace_etcd.recovery.restore.part import Restore, restore_in
@@ -218,7 +218,7 @@ def failed_beside_quorum(
     Without that majority, raise `NotYet` if volumes are `lost`. Otherwise return no pod: the verification then waits.
     """
     needed = quorum(target.voters)
-    restored = {identity.member_id(target, member) for member in target.members}
+    restored = {first_ids.member_id(target, member) for member in target.members}
     serving = with_quorum({pod: status for pod, status in statuses.items() if status.member_id in restored})
     if len(serving) >= needed:
         return [pod for pod in target.member_pods if pod not in serving]
@@ -245,7 +245,7 @@ def must_be_the_new_cluster(target: RecoveryTarget, statuses: Mapping[str, Membe
     for member in target.members:
         status = statuses[member.pod]
         # `snapshot restore` derives these IDs from the peer URLs and the cluster token, so they are known in advance.
-        restored = identity.cluster_id(target), identity.member_id(target, member)
+        restored = first_ids.cluster_id(target), first_ids.member_id(target, member)
         if (status.cluster_id, status.member_id) != restored:
             raise NoProgress(
                 f"{member.pod} is member {status.member_id} of cluster {status.cluster_id}, not the restored member"

@@ -16,8 +16,8 @@ from replace_etcd.models.errors import CommandFailed, PreconditionFailed, Snapsh
 from replace_etcd.recovery.etcd_files.database import Damaged, Database
 from replace_etcd.recovery.etcd_files.replays import DataFiles, Part
 from replace_etcd.recovery.etcd_files.requests import deletions_in, granted_leases, is_write, puts_in
+from replace_etcd.recovery.volumes.comparison import LocalDatabase
 from replace_etcd.recovery.volumes.files import requests_of
-from replace_etcd.recovery.volumes.rows import LocalDatabase
 from replace_etcd.recovery.volumes.volume import MemberVolume
 
 LAST_ENTRIES = 200

@@ -12,13 +12,13 @@ import secrets
 from datetime import UTC, datetime
 from functools import partial
 
+from replace_etcd.etcd.snapshot.on_worker import SnapshotOnWorker, directory_problem, folder_for, host
 from replace_etcd.models.errors import NoProgress, SnapshotDamaged, SnapshotRefused
 from replace_etcd.models.recovery import RecoveryTarget
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.result import Snapshot
 from replace_etcd.recovery.volumes.volume import SOURCE, MemberVolume
-from replace_etcd.snapshot.on_worker import SnapshotOnWorker, directory_problem, folder_for, host
-from replace_etcd.steps.toolbox import Toolbox
+from replace_etcd.runs.toolbox import Toolbox
 
 
 def name_of_copy(target: RecoveryTarget, kind: str) -> str:

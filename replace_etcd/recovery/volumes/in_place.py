@@ -10,6 +10,7 @@ The target's `stop_suffix` is empty unless a policy denies the usual suffix.
 from contextlib import suppress
 from functools import partial
 
+from replace_etcd.diagnosis.observation.replica import STOPPED, UNKNOWN_DIGEST
 from replace_etcd.kubernetes.cluster import POD, Patch
 from replace_etcd.kubernetes.edits.patches import guarded_patch, replaced
 from replace_etcd.kubernetes.edits.stateful_set import pods_of
@@ -17,15 +18,14 @@ from replace_etcd.kubernetes.objects import Pod, StatefulSet
 from replace_etcd.kubernetes.pods import lifecycle
 from replace_etcd.kubernetes.pods.lifecycle import GONE_SECONDS, NOT_PULLED
 from replace_etcd.kubernetes.pods.new_pod import new_pod
+from replace_etcd.kubernetes.record.fence import Attempt
 from replace_etcd.kubernetes.waits import wait_for
 from replace_etcd.models.errors import Conflict, NotYet
 from replace_etcd.models.recovery import RecoveryMember, RecoveryTarget
-from replace_etcd.observation.replica import STOPPED, UNKNOWN_DIGEST
-from replace_etcd.record.fence import Attempt
 from replace_etcd.recovery.answers import read_stateful_set
 from replace_etcd.recovery.volumes.pod import is_over
+from replace_etcd.runs.toolbox import Toolbox
 from replace_etcd.runtime.gather import gather
-from replace_etcd.steps.toolbox import Toolbox
 
 WAITING = ("InvalidImageName", "CrashLoopBackOff", *NOT_PULLED)
 

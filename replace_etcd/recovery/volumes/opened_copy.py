@@ -35,8 +35,10 @@ from replace_etcd.etcd.etcdctl import (
     parse_members,
     parse_status,
 )
-from replace_etcd.etcd.key_counts import LIST_KEYS, KeyCounts
 from replace_etcd.etcd.keyspace import NEWEST_HASH
+from replace_etcd.etcd.running_member import LIST_KEYS, KeyCounts
+from replace_etcd.etcd.snapshot.file import space_needed
+from replace_etcd.etcd.snapshot.transfer import UNLIMITED_SECONDS
 from replace_etcd.kubernetes.pods.utility_pod import SCRATCH
 from replace_etcd.models.errors import (
     CommandFailed,
@@ -45,16 +47,14 @@ from replace_etcd.models.errors import (
     ReplacementError,
     SnapshotDamaged,
 )
-from replace_etcd.models.hashes import HashKv
+from replace_etcd.models.large_database import HashKv
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.target import EtcdctlAccess
 from replace_etcd.recovery.volumes.pod import ETCD, SHELL
 from replace_etcd.recovery.volumes.root_password import PASSWD, Login, log_in, set_password, with_login
 from replace_etcd.recovery.volumes.volume import KILLED, PROBE_SECONDS, WAL_BYTES, MemberVolume, error_in
+from replace_etcd.runs.step import reporting
 from replace_etcd.runtime.gather import gather
-from replace_etcd.snapshot.file import space_needed
-from replace_etcd.snapshot.transfer import UNLIMITED_SECONDS
-from replace_etcd.steps.step import reporting
 
 COPIES = f"{SCRATCH}/copies"
 READY = b"ready to serve client requests"

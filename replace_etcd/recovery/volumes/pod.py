@@ -24,8 +24,8 @@ from replace_etcd.kubernetes.pods.utility_pod import (
     pod_manifest,
     tolerations_of,
 )
-from replace_etcd.kubernetes.shapes.disaster_recovery import turned_off
-from replace_etcd.kubernetes.shapes.root_password import login_variables, variables_named
+from replace_etcd.kubernetes.shapes.charts import turned_off
+from replace_etcd.kubernetes.shapes.credentials import login_variables, variables_named
 from replace_etcd.models.data_volume import EmptyDir, HostPath
 from replace_etcd.models.recovery import RecoveryMember, RecoveryTarget
 from replace_etcd.settings import Settings

@@ -11,10 +11,12 @@ from contextlib import asynccontextmanager, suppress
 from temporalio import activity
 
 from replace_etcd.diagnosis.evidence.quoting import quoted
+from replace_etcd.diagnosis.observation.files import has_utility_tools
 from replace_etcd.kubernetes.cluster import CLAIM, POD, AdminCluster
 from replace_etcd.kubernetes.objects import Object, Pod
 from replace_etcd.kubernetes.pods import lifecycle
 from replace_etcd.kubernetes.pods.utility_pod import has_started
+from replace_etcd.kubernetes.record.fence import Attempt
 from replace_etcd.kubernetes.shapes.charts import MOVED, successor_of
 from replace_etcd.models import changed
 from replace_etcd.models.data_volume import ClaimedVolume
@@ -22,8 +24,6 @@ from replace_etcd.models.errors import CommandFailed, NoProgress, NotStarted, No
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.recovery import RecoveryMember, RecoveryTarget
 from replace_etcd.models.remedy import Remedy
-from replace_etcd.observation.files import has_utility_tools
-from replace_etcd.record.fence import Attempt
 from replace_etcd.recovery.answers import read_stateful_set
 from replace_etcd.recovery.volumes.pod import (
     ETCD,
@@ -35,9 +35,9 @@ from replace_etcd.recovery.volumes.pod import (
     volume_source,
 )
 from replace_etcd.recovery.volumes.volume import MemberVolume
+from replace_etcd.runs.toolbox import Toolbox
 from replace_etcd.runtime.gather import gather
 from replace_etcd.settings import PUBLIC_UTILITY_IMAGE
-from replace_etcd.steps.toolbox import Toolbox
 
 MOUNT_SECONDS, READY_SECONDS, DETACH_SECONDS = 30.0, 90.0, 450.0
 NO_EMPTY_DIR = Remedy.of("set REPLACE_ETCD_KUBELET_DIRECTORY to the kubelet's --root-dir, if the two differ")

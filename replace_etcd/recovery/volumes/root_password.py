@@ -9,8 +9,7 @@ snapshot, the pods' own logins fail.
 from enum import Enum, auto
 
 from replace_etcd.etcd.client import output_of
-from replace_etcd.etcd.command_results import PASSWORD_REJECTED, denial_in
-from replace_etcd.etcd.etcdctl import NO_TRACE
+from replace_etcd.etcd.etcdctl import NO_TRACE, PASSWORD_REJECTED, denial_in
 from replace_etcd.kubernetes.cluster import CommandResult
 from replace_etcd.models.target import EtcdctlAccess
 from replace_etcd.recovery.volumes.pod import SHELL

@@ -10,7 +10,8 @@ etcd's image may have no tools, so `volume` runs the commands in a recovery Pod,
 from dataclasses import dataclass
 from functools import partial
 
-from replace_etcd.etcd.command_results import answer_of
+from replace_etcd.etcd.etcdctl import answer_of
+from replace_etcd.etcd.snapshot.file import free_bytes, mebibytes, space_needed
 from replace_etcd.kubernetes.cluster import AdminCluster
 from replace_etcd.kubernetes.objects import NotFound, Pod
 from replace_etcd.kubernetes.pods.utility_pod import DATA
@@ -19,8 +20,7 @@ from replace_etcd.models.data_volume import EmptyDir
 from replace_etcd.models.errors import NotSent
 from replace_etcd.recovery.volumes.pod import SHELL
 from replace_etcd.recovery.volumes.volume import MemberVolume
-from replace_etcd.snapshot.file import free_bytes, mebibytes, space_needed
-from replace_etcd.steps.step import reporting
+from replace_etcd.runs.step import reporting
 
 SECONDS = 60
 TIMED_WRITE = r"""

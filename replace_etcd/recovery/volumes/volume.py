@@ -26,8 +26,18 @@ from typing import IO, Self
 
 from replace_etcd.diagnosis.evidence.etcd_log import last_error, last_lines
 from replace_etcd.diagnosis.evidence.quoting import quoted
+from replace_etcd.etcd import first_ids
 from replace_etcd.etcd.client import output_of
 from replace_etcd.etcd.etcdctl import ENDPOINT_STATUS, etcdctl
+from replace_etcd.etcd.snapshot.file import free_bytes, space_needed
+from replace_etcd.etcd.snapshot.in_pod import WITHOUT_LIMIT, scratch_limit
+from replace_etcd.etcd.snapshot.transfer import (
+    UNLIMITED_SECONDS,
+    Meter,
+    download,
+    until_transferred,
+    while_it_grows,
+)
 from replace_etcd.kubernetes.cluster import CommandResult, ReadOnly, Sink
 from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.kubernetes.pods import kept_data
@@ -42,22 +52,12 @@ from replace_etcd.models.in_words import size_in_words
 from replace_etcd.models.kept_data import KeptDirectory
 from replace_etcd.models.recovery import RecoveryMember, RecoveryTarget
 from replace_etcd.models.remedy import Remedy
-from replace_etcd.recovery.etcd_files import identity
 from replace_etcd.recovery.etcd_files.database import File, in_blocks
 from replace_etcd.recovery.volumes.pod import ETCD, SHELL, recovery_pod_name
+from replace_etcd.runs.step import reporting
+from replace_etcd.runs.toolbox import Toolbox
 from replace_etcd.runtime.gather import gather
-from replace_etcd.runtime.read_time import seconds_to_read
-from replace_etcd.snapshot.file import free_bytes, space_needed
-from replace_etcd.snapshot.room import WITHOUT_LIMIT, scratch_limit
-from replace_etcd.snapshot.transfer import (
-    UNLIMITED_SECONDS,
-    Meter,
-    download,
-    until_transferred,
-    while_it_grows,
-)
-from replace_etcd.steps.step import reporting
-from replace_etcd.steps.toolbox import Toolbox
+from replace_etcd.runtime.time_limit import seconds_to_read
 
 PROBE_SECONDS = 5
 SOURCE = f"{SCRATCH}/source.db"
@@ -532,13 +532,13 @@ class MemberVolume:
             RECEIVED if is_received else SOURCE,
             incomplete,
             f"--name={member.name}",
-            f"--initial-cluster={identity.initial_cluster(target)}",
+            f"--initial-cluster={first_ids.initial_cluster(target)}",
             f"--initial-cluster-token={target.token}",
             f"--initial-advertise-peer-urls={member.peer_url}",
             *([f"--wal-dir={incomplete}/log"] if self._separate_log else []),
             *(["--skip-hash-check"] if is_received else bump),
         )
-        member_id = identity.member_id(target, member) if target.has_start_scripts else ""
+        member_id = first_ids.member_id(target, member) if target.has_start_scripts else ""
         await self.shell("finishing the restored data", FINISH, incomplete, member_id)
 
     async def set_data_aside(self) -> None:

@@ -11,14 +11,14 @@ from temporalio.testing import ActivityEnvironment
 import worker
 from lab.fixture.names import NAMESPACE, REPLICAS
 from replace_etcd.kubernetes.cluster import CONFIG_MAP
+from replace_etcd.kubernetes.record.config_map import record_data
 from replace_etcd.models.errors import CommandFailed
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.recovery import ID_PREFIX, RecoveryRequest
 from replace_etcd.models.steps import Fence
-from replace_etcd.record.config_map import record_data
 from replace_etcd.recovery import for_recovery
+from replace_etcd.runs.toolbox import TemporalIdentity, Toolbox
 from replace_etcd.settings import Settings
-from replace_etcd.steps.toolbox import TemporalIdentity, Toolbox
 from replace_etcd.stored import record_from
 from replace_etcd.temporal.runs import Chain
 from tests.support.activity_harness import ScriptedRuns

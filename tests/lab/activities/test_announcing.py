@@ -6,16 +6,16 @@ from typing import Any, cast
 
 import pytest
 
-from activities.record import RecordActivities
-from activities.stateful_set import HoldActivities
+from activities.engine.record import RecordActivities
+from activities.replacement.stateful_set import HoldActivities
 from replace_etcd.kubernetes.cluster import EVENT, AdminCluster, Kind
 from replace_etcd.kubernetes.objects import Object
+from replace_etcd.kubernetes.record import events
 from replace_etcd.models.errors import Forbidden
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.result import Outcome
 from replace_etcd.models.steps import ClosingInput, EndInput, HoldInput, StepInput
-from replace_etcd.record import events
-from replace_etcd.steps.toolbox import Toolbox
+from replace_etcd.runs.toolbox import Toolbox
 from tests.support.activity_harness import IDENTITY, SETTINGS, ActivityHarness
 
 pytestmark = pytest.mark.tier("ci")
@@ -57,7 +57,7 @@ async def test_each_phase_leaves_one_event_on_the_stateful_set(harness: Activity
 )
 async def test_final_event_is_written_when_the_record_is_deleted(harness, monkeypatch, has_survivors, reason):
     """No etcd runs in these pods, so every survivor is missing."""
-    monkeypatch.setattr("activities.record.ELECTION_SECONDS", 0)
+    monkeypatch.setattr("activities.engine.record.ELECTION_SECONDS", 0)
     if not has_survivors:
         harness.target = harness.target.model_copy(update={"survivors": []})
     await harness.claim()

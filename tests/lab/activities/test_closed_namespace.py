@@ -3,13 +3,13 @@
 import pytest
 from temporalio.testing import ActivityEnvironment
 
-from activities.preflight import PreflightActivities
-from activities.recovery_plan import RecoveryPlanActivities
+from activities.recovery.planning import RecoveryPlanActivities
+from activities.replacement.preflight import PreflightActivities
+from replace_etcd.diagnosis.observation.permissions import Right
 from replace_etcd.models.recovery import RecoveryRequest
 from replace_etcd.models.request import ReplacementRequest
-from replace_etcd.observation.permissions import Right
+from replace_etcd.runs.toolbox import Toolbox
 from replace_etcd.settings import Settings
-from replace_etcd.steps.toolbox import Toolbox
 from tests.support.activity_harness import IDENTITY
 from tests.support.rights.limited_worker import grant, worker
 from tests.support.waiting import until

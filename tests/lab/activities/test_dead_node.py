@@ -5,18 +5,18 @@ from typing import Any
 
 import pytest
 
-from activities import dead_node, utility_pod
-from activities.dead_node import DeadNodeActivities
-from activities.node import NodeActivities
+from activities.replacement import dead_node, utility_pod
+from activities.replacement.dead_node import DeadNodeActivities
+from activities.replacement.node import NodeActivities
 from lab.kube_client import KubeClient
 from replace_etcd.kubernetes.cluster import LEASE, NODE, POD
 from replace_etcd.kubernetes.edits.out_of_service import KEY, OUR_TAINT, TAINT_PREFIX, taint, untaint
 from replace_etcd.kubernetes.objects import Object
-from replace_etcd.kubernetes.placement.nodes import NODE_LEASES
+from replace_etcd.kubernetes.placement.scheduling import NODE_LEASES
 from replace_etcd.models.errors import NotYet, PreconditionFailed
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.steps import NodeDownInput, StepInput, StepResult, UncordonInput
-from replace_etcd.utility import pod_of_run
+from replace_etcd.replacement.utility import pod_of_run
 from tests.support.activity_harness import ActivityHarness
 from tests.support.lab.scratch_namespace import ScratchNamespace
 

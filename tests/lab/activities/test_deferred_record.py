@@ -5,13 +5,13 @@ import dataclasses
 import pytest
 from temporalio.testing import ActivityEnvironment
 
-from activities.etcd_members import EtcdMemberActivities
-from activities.node import NodeActivities
+from activities.replacement.etcd_members import EtcdMemberActivities
+from activities.replacement.node import NodeActivities
 from replace_etcd.kubernetes.cluster import CONFIG_MAP
+from replace_etcd.kubernetes.record.fence import fenced
 from replace_etcd.models.errors import LockLost, RecordGone, RemovalDidNotStart, Unreachable
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.steps import RemovalInput, StepInput, UncordonInput
-from replace_etcd.record.fence import fenced
 from tests.support.activity_harness import SETTINGS, now
 from tests.support.kubernetes.stored_record import is_cordoned, read, write
 

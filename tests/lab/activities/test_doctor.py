@@ -6,14 +6,14 @@ from pathlib import Path
 import pytest
 from temporalio.testing import ActivityEnvironment
 
-from activities.doctor import DoctorActivities
+from activities.inspections.doctor import DoctorActivities
 from replace_etcd.audit.keeper import AuditKeeper
+from replace_etcd.diagnosis.observation.permissions import Right
 from replace_etcd.kubernetes.cluster import STATEFUL_SET, AdminCluster
 from replace_etcd.models.doctor import DoctorRequest, DoctorResult
 from replace_etcd.models.plan import Check, Verdict
-from replace_etcd.observation.permissions import Right
+from replace_etcd.runs.toolbox import Toolbox
 from replace_etcd.settings import Settings
-from replace_etcd.steps.toolbox import Toolbox
 from tests.support.activity_harness import IDENTITY, ActivityHarness
 from tests.support.doubles.stateful_sets import KUBECEPTION
 from tests.support.lab.scratch_namespace import ScratchNamespace

@@ -4,14 +4,14 @@ from dataclasses import replace
 
 import pytest
 
-from activities.node import NodeActivities
+from activities.replacement.node import NodeActivities
 from replace_etcd.kubernetes.edits.drain import pods_on
 from replace_etcd.kubernetes.objects import Object
 from replace_etcd.models.plan import Verdict
 from replace_etcd.models.request import DrainMode, ReplacementRequest
 from replace_etcd.models.steps import DrainInput
-from replace_etcd.preflight.attempt import PreflightAttempt
-from replace_etcd.preflight.old_pod import examine_drain
+from replace_etcd.replacement.preflight.attempt import PreflightAttempt
+from replace_etcd.replacement.preflight.old_pod import examine_drain
 from replace_etcd.settings import Settings
 from tests.support.activity_harness import ActivityHarness
 from tests.support.lab.kubelet import Kubelet

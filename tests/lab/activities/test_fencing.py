@@ -9,15 +9,17 @@ from unittest.mock import patch
 import pytest
 from temporalio.testing import ActivityEnvironment
 
-from activities import etcd_members
-from activities import node as node_activities
-from activities.etcd_members import EtcdMemberActivities
-from activities.node import NodeActivities
-from activities.record import RecordActivities
+from activities.engine.record import RecordActivities
+from activities.replacement import etcd_members
+from activities.replacement import node as node_activities
+from activities.replacement.etcd_members import EtcdMemberActivities
+from activities.replacement.node import NodeActivities
 from replace_etcd.etcd import removal
 from replace_etcd.kubernetes.cluster import CONFIG_MAP, NODE
 from replace_etcd.kubernetes.edits.patches import guarded_patch
 from replace_etcd.kubernetes.objects import Object
+from replace_etcd.kubernetes.record import ownership
+from replace_etcd.kubernetes.record.fence import Attempt, fenced
 from replace_etcd.models.errors import (
     EarlierChangesUnknown,
     Forbidden,
@@ -36,9 +38,7 @@ from replace_etcd.models.plan import Backup, Member
 from replace_etcd.models.record import TAKEN_BY_HAND, Record
 from replace_etcd.models.result import Outcome
 from replace_etcd.models.steps import EndInput, RemovalInput, StepInput, UncordonInput
-from replace_etcd.record import ownership
-from replace_etcd.record.fence import Attempt, fenced
-from replace_etcd.steps.toolbox import TemporalIdentity, Toolbox
+from replace_etcd.runs.toolbox import TemporalIdentity, Toolbox
 from replace_etcd.temporal.runs import Chain
 from tests.support.activity_harness import SETTINGS, ActivityHarness, now
 from tests.support.kubernetes.stored_record import is_cordoned, read, write

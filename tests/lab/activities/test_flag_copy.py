@@ -2,18 +2,18 @@
 
 import pytest
 
-from activities.record import RecordActivities
-from activities.stateful_set import StatefulSetActivities
+from activities.engine.record import RecordActivities
+from activities.replacement.stateful_set import StatefulSetActivities
 from replace_etcd.kubernetes.cluster import CONFIG_MAP, POD, STATEFUL_SET, Patch
 from replace_etcd.kubernetes.edits.stateful_set import flag_in_pod, flag_of
 from replace_etcd.kubernetes.objects import Object
+from replace_etcd.kubernetes.record import watchdog
+from replace_etcd.kubernetes.record.fence import fenced
+from replace_etcd.kubernetes.record.watchdog import watchdog_of_edit
 from replace_etcd.models.errors import PreconditionFailed
 from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.steps import EndInput, StepInput
-from replace_etcd.record import watchdog
-from replace_etcd.record.fence import fenced
-from replace_etcd.record.watchdog import watchdog_of_edit
 from tests.support.activity_harness import ActivityHarness
 
 pytestmark = pytest.mark.tier("ci")

@@ -2,16 +2,16 @@
 
 import pytest
 
-from activities.in_place import InPlaceActivities
+from activities.replacement.in_place import InPlaceActivities
 from replace_etcd.kubernetes.cluster import NAMESPACE, POD
 from replace_etcd.kubernetes.deletion import why_deleted
 from replace_etcd.kubernetes.edits import stopped_pod
 from replace_etcd.kubernetes.edits.patches import UNFENCED, added
 from replace_etcd.kubernetes.held_back_pods import create_held_back_pods
 from replace_etcd.kubernetes.objects import Pod
+from replace_etcd.kubernetes.record.letting_go import find_deleted, let_go
 from replace_etcd.models.errors import Forbidden, NotYet
 from replace_etcd.models.steps import StepInput
-from replace_etcd.record.letting_go import find_deleted, let_go
 from tests.support.activity_harness import ActivityHarness
 from tests.support.lab.control_plane import kubelet
 from tests.support.lab.scratch_namespace import flag_of, revision_of, stateful_set, uid_of

@@ -11,10 +11,11 @@ import pytest
 from pydantic import BaseModel
 from temporalio.testing import ActivityEnvironment
 
-from activities.janitor import JanitorActivities
-from activities.node import NodeActivities
+from activities.engine.janitor import JanitorActivities
+from activities.replacement.node import NodeActivities
 from replace_etcd.kubernetes.cluster import CONFIG_MAP, PDB, AdminCluster
 from replace_etcd.kubernetes.objects import Object
+from replace_etcd.kubernetes.record.fence import Attempt
 from replace_etcd.models.errors import LockLost
 from replace_etcd.models.janitor import (
     JanitorAction,
@@ -29,9 +30,8 @@ from replace_etcd.models.plan import Backup
 from replace_etcd.models.record import TAKEN_BY_HAND
 from replace_etcd.models.result import Outcome
 from replace_etcd.models.steps import Fence, StepInput, UncordonInput
-from replace_etcd.record.fence import Attempt
+from replace_etcd.runs.toolbox import Toolbox
 from replace_etcd.settings import Settings
-from replace_etcd.steps.toolbox import Toolbox
 from replace_etcd.temporal.runs import Chain
 from tests.support.activity_harness import SETTINGS, ActivityHarness, now
 from tests.support.kubernetes.stored_record import is_cordoned, read, write

@@ -5,11 +5,11 @@ from itertools import chain, repeat
 
 import pytest
 
-from activities.etcd_members import EtcdMemberActivities
-from activities.node import NodeActivities
-from activities.pod_disruption_budget import PodDisruptionBudgetActivities
-from activities.restart import RestartActivities
-from activities.stateful_set import StatefulSetActivities
+from activities.replacement.etcd_members import EtcdMemberActivities
+from activities.replacement.node import NodeActivities
+from activities.replacement.pod_disruption_budget import PodDisruptionBudgetActivities
+from activities.replacement.restart import RestartActivities
+from activities.replacement.stateful_set import StatefulSetActivities
 from replace_etcd.etcd import joining
 from replace_etcd.etcd.client import EtcdClient
 from replace_etcd.etcd.survivors import Survivors

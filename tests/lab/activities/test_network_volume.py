@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from temporalio.testing import ActivityEnvironment
 
-from activities.dead_node import DeadNodeActivities
+from activities.replacement.dead_node import DeadNodeActivities
 from lab.control_plane import ControlPlane
 from lab.control_plane.real import RealControlPlane
 from lab.pki import AdminPki

@@ -5,9 +5,8 @@ import pytest
 from replace_etcd.kubernetes.cluster import CLAIM, VOLUME
 from replace_etcd.kubernetes.edits.patches import added
 from replace_etcd.kubernetes.objects import Claim
-from replace_etcd.kubernetes.pods.next_volume import WAS_RESERVED, NextVolume
-from replace_etcd.kubernetes.pods.volume_trial import trial_claim
-from replace_etcd.record.letting_go import DeletedEtcd, let_go
+from replace_etcd.kubernetes.pods.next_volume import WAS_RESERVED, NextVolume, trial_claim
+from replace_etcd.kubernetes.record.letting_go import DeletedEtcd, let_go
 from tests.support.product import until
 
 pytestmark = pytest.mark.tier("ci")

@@ -9,27 +9,27 @@ import pytest
 from temporalio.exceptions import ApplicationError
 from temporalio.testing import ActivityEnvironment
 
-from activities import node as node_steps
-from activities.doctor import DoctorActivities
-from activities.janitor import JanitorActivities
-from activities.node import NodeActivities
+from activities.engine.janitor import JanitorActivities
+from activities.inspections.doctor import DoctorActivities
+from activities.replacement import node as node_steps
+from activities.replacement.node import NodeActivities
 from lab.control_plane import ControlPlane
 from replace_etcd.kubernetes.cluster import CONFIG_MAP, NAMESPACE, NODE, POD, AdminCluster
 from replace_etcd.kubernetes.objects import Node
-from replace_etcd.models.doctor import DoctorRequest
-from replace_etcd.models.janitor import Search
-from replace_etcd.models.plan import Check, Verdict
-from replace_etcd.models.result import Outcome
-from replace_etcd.models.steps import LONG_AGO, StepInput
-from replace_etcd.preflight.facts import Resumption
-from replace_etcd.preflight.node import NODE_LOCK, check_node_holders, observe_holders
-from replace_etcd.preflight.rights import lock_rights
-from replace_etcd.record.node_holders import (
+from replace_etcd.kubernetes.record.node_holders import (
     HolderState,
     examine_holder,
     holder_names,
     release_from_gone_holders,
 )
+from replace_etcd.models.doctor import DoctorRequest
+from replace_etcd.models.janitor import Search
+from replace_etcd.models.plan import Check, Verdict
+from replace_etcd.models.result import Outcome
+from replace_etcd.models.steps import LONG_AGO, StepInput
+from replace_etcd.replacement.preflight.facts import Resumption
+from replace_etcd.replacement.preflight.node import NODE_LOCK, check_node_holders, observe_holders
+from replace_etcd.replacement.preflight.rights import lock_rights
 from replace_etcd.temporal.runs import Chain
 from tests.support.activity_harness import ActivityHarness
 from tests.support.kubernetes.stored_record import is_cordoned, read, write
@@ -239,7 +239,7 @@ async def test_deleted_namespace_is_seen_without_any_right_in_it(
 
 
 @pytest.mark.needs("kubectl")
-@carries_out("preflight.node.remedy_to_release")
+@carries_out("replacement.preflight.node.remedy_to_release")
 async def test_person_releases_a_holder_whose_state_is_unknown(
     harness: ActivityHarness, other: ActivityHarness, control_plane: ControlPlane, tmp_path: Path
 ) -> None:

@@ -8,15 +8,15 @@ import pytest
 from temporalio.exceptions import ApplicationError, ApplicationErrorCategory
 from temporalio.testing import ActivityEnvironment
 
-from activities import node
-from activities.node import NodeActivities
+from activities.replacement import node
+from activities.replacement.node import NodeActivities
 from replace_etcd.kubernetes.cluster import NAMESPACE, NODE, Patch
 from replace_etcd.kubernetes.edits.cordon import NODE_LOCK, lock_holder, release_node
+from replace_etcd.kubernetes.record.fence import fenced
 from replace_etcd.models.errors import FINAL
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.steps import NodeTaken, StepInput, StepResult, UncordonInput
-from replace_etcd.record.fence import fenced
-from replace_etcd.steps.step import step
+from replace_etcd.runs.step import step
 from tests.support.activity_harness import ActivityHarness
 from tests.support.kubernetes.stored_record import give_to
 from tests.support.lab.scratch_namespace import ScratchNamespace

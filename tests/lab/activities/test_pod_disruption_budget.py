@@ -2,17 +2,17 @@
 
 import pytest
 
-from activities.pod_disruption_budget import PodDisruptionBudgetActivities
+from activities.replacement.pod_disruption_budget import PodDisruptionBudgetActivities
 from replace_etcd.kubernetes.cluster import PDB
 from replace_etcd.kubernetes.edits.patches import added
 from replace_etcd.kubernetes.objects import Object
+from replace_etcd.kubernetes.record.by_hand import instructions
+from replace_etcd.kubernetes.record.node_holders import read_record
 from replace_etcd.models.errors import PreconditionFailed
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Backup
 from replace_etcd.models.steps import BudgetInput, StepInput
 from replace_etcd.models.variants import ON_DELETE
-from replace_etcd.record.by_hand import instructions
-from replace_etcd.record.node_holders import read_record
 from tests.support.activity_harness import ActivityHarness
 from tests.support.remedies.commands import paste
 from tests.support.replacements.by_hand import kubectl_part

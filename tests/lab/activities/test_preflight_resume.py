@@ -5,8 +5,8 @@ import pytest
 from replace_etcd.kubernetes.cluster import CONFIG_MAP
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.request import ReplacementRequest
-from replace_etcd.preflight.attempt import PreflightAttempt
-from replace_etcd.preflight.resume import examine_record
+from replace_etcd.replacement.preflight.attempt import PreflightAttempt
+from replace_etcd.replacement.preflight.resume import examine_record
 from replace_etcd.stored import record_from
 from tests.support.activity_harness import SETTINGS, ActivityHarness
 

@@ -11,6 +11,9 @@ from aiohttp.test_utils import RawTestServer
 
 from lab.control_plane import ControlPlane
 from lab.kubeconfig import Access, read_kubeconfig
+from replace_etcd.diagnosis.observation.access import ReachedBy
+from replace_etcd.diagnosis.observation.permissions import Right
+from replace_etcd.diagnosis.observation.value import MemberEvidence, Observation
 from replace_etcd.etcd.health import read_statuses
 from replace_etcd.etcd.survivors import Survivors
 from replace_etcd.kubernetes.client.admin_cluster import connect
@@ -18,14 +21,11 @@ from replace_etcd.kubernetes.cluster import AdminCluster
 from replace_etcd.kubernetes.objects import Pod, StatefulSet
 from replace_etcd.models.plan import Check
 from replace_etcd.models.request import ReplacementRequest
-from replace_etcd.observation.access import ReachedBy
-from replace_etcd.observation.permissions import Right
-from replace_etcd.observation.value import MemberEvidence, Observation
-from replace_etcd.preflight.attempt import PreflightAttempt
-from replace_etcd.preflight.facts import Manifest, Unfinished
-from replace_etcd.preflight.members import judge_members
-from replace_etcd.preflight.procedures.runbook import PlannedRunbook
-from replace_etcd.steps.toolbox import Toolbox
+from replace_etcd.replacement.preflight.attempt import PreflightAttempt
+from replace_etcd.replacement.preflight.facts import Manifest, Unfinished
+from replace_etcd.replacement.preflight.members import judge_members
+from replace_etcd.replacement.preflight.procedures.runbook import PlannedRunbook
+from replace_etcd.runs.toolbox import Toolbox
 from tests.support.activity_harness import IDENTITY, SETTINGS, ScriptedRuns
 from tests.support.kubernetes.exec_node import node
 from tests.support.lab.scratch_namespace import ScratchNamespace

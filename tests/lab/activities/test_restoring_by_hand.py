@@ -7,12 +7,12 @@ import pytest
 from replace_etcd.kubernetes.edits.cordon import HOLDER_PREFIX
 from replace_etcd.kubernetes.edits.halted_rollout import SET_MEANWHILE
 from replace_etcd.kubernetes.edits.patches import added
+from replace_etcd.kubernetes.record.by_hand import instructions
 from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.record import TAKEN_BY_HAND
 from replace_etcd.models.target import Survivor
 from replace_etcd.models.variants import ON_DELETE
-from replace_etcd.record.by_hand import instructions
 from replace_etcd.settings import Settings
 from tests.support.doubles.records import record
 from tests.support.lab.kubectl import KubectlError

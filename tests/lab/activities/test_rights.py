@@ -9,16 +9,15 @@ from temporalio.testing import ActivityEnvironment
 
 from replace_etcd.kubernetes.cluster import AdminCluster
 from replace_etcd.kubernetes.objects import Container, Object, PodTemplate, StatefulSet
-from replace_etcd.kubernetes.shapes.config_maps import Variables, read_config_maps, variables_of
-from replace_etcd.kubernetes.shapes.flag_in_config_map import copy_name
+from replace_etcd.kubernetes.shapes.config_maps import Variables, copy_name, read_config_maps, variables_of
 from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.steps import StepResult
-from replace_etcd.preflight.attempt import PreflightAttempt
-from replace_etcd.preflight.facts import Manifest
-from replace_etcd.preflight.procedures.runbook import PlannedRunbook
-from replace_etcd.preflight.rights import (
+from replace_etcd.replacement.preflight.attempt import PreflightAttempt
+from replace_etcd.replacement.preflight.facts import Manifest
+from replace_etcd.replacement.preflight.procedures.runbook import PlannedRunbook
+from replace_etcd.replacement.preflight.rights import (
     copy_rights,
     event_rights,
     examine_rights,
@@ -29,9 +28,9 @@ from replace_etcd.preflight.rights import (
     rights,
     template_rights,
 )
-from replace_etcd.preflight.stateful_set import ExaminedObjects
-from replace_etcd.steps.step import step
-from replace_etcd.steps.toolbox import Toolbox
+from replace_etcd.replacement.preflight.stateful_set import ExaminedObjects
+from replace_etcd.runs.step import step
+from replace_etcd.runs.toolbox import Toolbox
 from tests.support.activity_harness import IDENTITY, SETTINGS, ActivityHarness
 from tests.support.lab.scratch_namespace import ScratchNamespace
 from tests.support.rights.limited_worker import grant, worker

@@ -2,7 +2,7 @@
 
 import pytest
 
-from activities.etcd_members import EtcdMemberActivities
+from activities.replacement.etcd_members import EtcdMemberActivities
 from replace_etcd.etcd import removal
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Member

@@ -4,10 +4,10 @@ from dataclasses import replace
 
 import pytest
 
-from activities import restart
-from activities.node import NodeActivities
-from activities.restart import RestartActivities
-from activities.stateful_set import StatefulSetActivities
+from activities.replacement import restart
+from activities.replacement.node import NodeActivities
+from activities.replacement.restart import RestartActivities
+from activities.replacement.stateful_set import StatefulSetActivities
 from replace_etcd.etcd.template import StatefulSetTemplate
 from replace_etcd.kubernetes.cluster import POD, SERVICE, STATEFUL_SET
 from replace_etcd.kubernetes.edits.headless_service import must_publish_all_pods

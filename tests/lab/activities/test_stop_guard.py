@@ -2,10 +2,10 @@
 
 import pytest
 
-from activities import recovery_departed
+from activities.recovery import departed
 from lab.fixture.names import REPLICAS, node_of
 from lab.options import LabOptions
-from replace_etcd.membership import restart, stop_guard
+from replace_etcd.membership import stop_guard
 from replace_etcd.models.errors import NoProgress
 from replace_etcd.models.phase import Phase
 from tests.lab.activities.recovery_steps import RecoverySteps
@@ -22,8 +22,8 @@ FIRST, ADDED, LAST = REPLICAS
 @pytest.fixture(autouse=True)
 def no_patience(monkeypatch):
     monkeypatch.setattr(stop_guard, "OBSTACLE_SECONDS", 0)
-    monkeypatch.setattr(recovery_departed, "READY_SECONDS", 0)
-    monkeypatch.setattr(restart, "OTHERS_SECONDS", 0)
+    monkeypatch.setattr(departed, "READY_SECONDS", 0)
+    monkeypatch.setattr(stop_guard, "OTHERS_SECONDS", 0)
 
 
 async def test_neither_the_hand_over_nor_its_rollback_stops_a_voter_that_is_needed_or_could_not_start(
@@ -80,7 +80,7 @@ async def test_a_change_of_the_password_stops_no_voter_that_is_needed(tmp_path, 
             else:
                 assert f"{lost} does not answer" in (await steps.run(step)).left[0]
 
-        monkeypatch.setattr(restart, "OTHERS_SECONDS", 200)
+        monkeypatch.setattr(stop_guard, "OTHERS_SECONDS", 200)
         before = await start_of(product, stopped)
         node = (await product.kube.get("pods", stopped, NAMESPACE))["spec"]["nodeName"]
         async with cordoned(product, node), tainted(product, node):

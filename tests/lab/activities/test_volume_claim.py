@@ -2,9 +2,9 @@
 
 import pytest
 
-from activities.dead_node import VolumeClaimActivities
+from activities.replacement.dead_node import VolumeClaimActivities
 from replace_etcd.kubernetes.cluster import CLAIM, POD, VOLUME
-from replace_etcd.kubernetes.placement.storage import KEPT_FOR
+from replace_etcd.kubernetes.placement.binding import KEPT_FOR
 from replace_etcd.models.errors import NotYet, PreconditionFailed, VolumeTaken
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Member
@@ -46,7 +46,7 @@ async def release(harness: ActivityHarness, monkeypatch: pytest.MonkeyPatch, *li
 
 async def release_without_new_pod(harness: ActivityHarness, monkeypatch: pytest.MonkeyPatch) -> None:
     """Release the claim, up to the wait for a pod that nothing schedules."""
-    monkeypatch.setattr("activities.dead_node.NEW_VOLUME_SECONDS", 0.5)
+    monkeypatch.setattr("activities.replacement.dead_node.NEW_VOLUME_SECONDS", 0.5)
     with pytest.raises(NotYet, match="has no node yet"):
         await release(harness, monkeypatch)
 

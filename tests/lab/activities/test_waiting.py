@@ -5,7 +5,7 @@ import itertools
 
 import pytest
 
-from activities.etcd_members import EtcdMemberActivities
+from activities.replacement.etcd_members import EtcdMemberActivities
 from replace_etcd.etcd.etcdctl import MemberStatus
 from replace_etcd.kubernetes.cluster import NODE, Patch
 from replace_etcd.models.errors import NoProgress

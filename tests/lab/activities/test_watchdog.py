@@ -8,18 +8,18 @@ from typing import Any
 import pytest
 from temporalio.testing import ActivityEnvironment
 
-from activities.node import NodeActivities
-from activities.stateful_set import HoldActivities, StatefulSetActivities
+from activities.replacement.node import NodeActivities
+from activities.replacement.stateful_set import HoldActivities, StatefulSetActivities
 from replace_etcd.kubernetes.cluster import CONFIG_MAP, SERVICE, STATEFUL_SET, Patch
 from replace_etcd.kubernetes.edits.stateful_set import flag_of
 from replace_etcd.kubernetes.objects import StatefulSet
+from replace_etcd.kubernetes.record import watchdog
+from replace_etcd.kubernetes.record.fence import fenced
+from replace_etcd.kubernetes.record.watchdog import watchdog_of_edit
 from replace_etcd.models.errors import RecordGone
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.steps import StepInput
 from replace_etcd.models.variants import ON_DELETE
-from replace_etcd.record import watchdog
-from replace_etcd.record.fence import fenced
-from replace_etcd.record.watchdog import watchdog_of_edit
 from tests.support.activity_harness import SETTINGS, ActivityHarness, without_services
 from tests.support.kubernetes.stored_record import give_to
 

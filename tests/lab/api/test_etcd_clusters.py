@@ -10,12 +10,12 @@ import pytest
 from temporalio.client import Client
 from temporalio.worker import Worker
 
-from activities.etcd_health import SurveyActivities
+from activities.inspections.etcd_clusters import SurveyActivities
 from lab.kube_client import KubeClient
 from lab.pki import AdminPki
 from replace_etcd.kubernetes.client.admin_cluster import connect
+from replace_etcd.runs.toolbox import TemporalIdentity, Toolbox
 from replace_etcd.settings import Settings
-from replace_etcd.steps.toolbox import TemporalIdentity, Toolbox
 from replace_etcd.temporal.described_runs import TemporalRuns
 from tests.support.clients import terminal as cli
 from tests.support.clients.api import Apis

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from aiohttp import web
 
-from activities.data_directory import DataDirectoryActivities
+from activities.replacement.data_directory import DataDirectoryActivities
 from lab.client import LabClient
 from replace_etcd.kubernetes.cluster import POD
 from replace_etcd.models.errors import PreconditionFailed

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from activities.data_directory import DataDirectoryActivities
-from activities.etcd_members import EtcdMemberActivities
+from activities.replacement.data_directory import DataDirectoryActivities
+from activities.replacement.etcd_members import EtcdMemberActivities
 from replace_etcd.kubernetes.cluster import POD, STATEFUL_SET
 from replace_etcd.models.errors import Invalid, LockLost, RecordGone
 from replace_etcd.models.result import Outcome

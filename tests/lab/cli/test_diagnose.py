@@ -7,15 +7,15 @@ import yaml
 
 from replace_etcd.cli.commands.diagnose import exit_code
 from replace_etcd.cli.render import diagnose as render
+from replace_etcd.diagnosis.survey import all_etcds
+from replace_etcd.diagnosis.survey.direct import survey_directly
 from replace_etcd.kubernetes.client.admin_cluster import KubernetesCluster
 from replace_etcd.models.errors import NotStarted
 from replace_etcd.models.record import Record
 from replace_etcd.models.situation import Situation
-from replace_etcd.preflight.template import describe
+from replace_etcd.replacement.preflight.template import describe
 from replace_etcd.runs.situations import with_diagnose
 from replace_etcd.settings import Settings
-from replace_etcd.survey import all_etcds
-from replace_etcd.survey.direct import survey_directly
 from tests.support.backends.model import model_backend
 from tests.support.faults.nodes import ModelCluster
 from tests.support.lab.kubectl import KubectlError

@@ -10,12 +10,12 @@ import pytest
 
 from replace_etcd.cli.commands.diagnose import exit_code
 from replace_etcd.cli.render.diagnose import print_diagnosed
-from replace_etcd.models.diagnosed import State
+from replace_etcd.diagnosis.survey import all_etcds, direct, many_etcds
+from replace_etcd.diagnosis.survey.diagnosed import State
 from replace_etcd.models.errors import ClusterError, ConnectionLost, NotSent, NotStarted, Unreachable
 from replace_etcd.models.etcd_diagnosis import Cure
-from replace_etcd.preflight.template import describe
+from replace_etcd.replacement.preflight.template import describe
 from replace_etcd.settings import Settings
-from replace_etcd.survey import all_etcds, direct, many_etcds
 from tests.support.backends.model import model_backend
 from tests.support.faults.nodes import ModelCluster
 from tests.support.remedies.diagnosing import diagnosed_when

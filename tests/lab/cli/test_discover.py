@@ -7,12 +7,12 @@ import pytest
 from temporalio.client import Client
 from temporalio.worker import Worker
 
-from activities.discovery import DiscoveryActivities
+from activities.inspections.etcd_clusters import DiscoveryActivities
 from lab.pki import AdminPki
 from replace_etcd.kubernetes.client.admin_cluster import connect
 from replace_etcd.kubernetes.cluster import NAMESPACE, STATEFUL_SET
+from replace_etcd.runs.toolbox import TemporalIdentity, Toolbox
 from replace_etcd.settings import Settings
-from replace_etcd.steps.toolbox import TemporalIdentity, Toolbox
 from tests.support.clients.terminal import Terminal, until_polled
 from tests.support.doubles import stateful_sets
 from tests.support.lab.control_plane import run_control_plane

@@ -15,7 +15,9 @@ from tests.support.faults.nodes import ModelCluster
 
 ROOT = Path(__file__).parents[3]
 WINDOWS = [sys.executable, as_windows.__file__]
-ONLY_UNIX = r"local/(server|session|state)|programs/cache|snapshot/on_worker|recovery/source_snapshot"
+ONLY_UNIX = (
+    r"local/(server|session|state)|runtime/programs/cache|etcd/snapshot/on_worker|recovery/source_snapshot"
+)
 """Local mode, and the worker's files."""
 ASK = f"""
 import asyncio, runpy

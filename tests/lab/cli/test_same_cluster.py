@@ -19,10 +19,9 @@ from temporalio.client import WorkflowExecutionStatus
 from temporalio.testing import ActivityEnvironment
 from temporalio.worker import UnsandboxedWorkflowRunner, Worker
 
-from activities.discovery import DiscoveryActivities
-from activities.etcd_health import SurveyActivities
-from activities.preflight import PreflightActivities
-from activities.recovery_plan import RecoveryPlanActivities
+from activities.inspections.etcd_clusters import DiscoveryActivities, SurveyActivities
+from activities.recovery.planning import RecoveryPlanActivities
+from activities.replacement.preflight import PreflightActivities
 from lab.pki import AdminPki
 from replace_etcd.cli import invocation
 from replace_etcd.cli.app import kubectl_app
@@ -38,10 +37,10 @@ from replace_etcd.models.recovery import RecoveryRequest
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.steps import PreflightResult
 from replace_etcd.models.survey import SurveyRequest
+from replace_etcd.runs.toolbox import TemporalIdentity, Toolbox
 from replace_etcd.settings import Settings
-from replace_etcd.steps.toolbox import TemporalIdentity, Toolbox
 from replace_etcd.temporal import replacements
-from replace_etcd.temporal.task_queues import waits_of
+from replace_etcd.temporal.names import waits_of
 from tests.support.clients.local_mode import person
 from tests.support.clients.terminal import until_polled
 from tests.support.doubles import stateful_sets

@@ -22,8 +22,8 @@ from replace_etcd.kubernetes.cluster import CONFIG_MAP, AdminCluster, CommandRes
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.record import BY_HAND, Record
 from replace_etcd.models.result import ReplacementResult
+from replace_etcd.runs.toolbox import TemporalIdentity, Toolbox
 from replace_etcd.settings import Settings
-from replace_etcd.steps.toolbox import TemporalIdentity, Toolbox
 from replace_etcd.stored import record_from
 from replace_etcd.temporal import service
 from tests.support.backends.lab import lab_backend

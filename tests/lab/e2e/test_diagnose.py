@@ -9,21 +9,21 @@ import pytest
 import pytest_asyncio
 from temporalio.testing import ActivityEnvironment
 
-from activities.etcd_health import SurveyActivities
+from activities.inspections.etcd_clusters import SurveyActivities
 from lab.binaries import etcd_assets
 from lab.fixture.names import NAMESPACE, REPLICAS, SECRET, node_of
 from lab.options import LabOptions
 from replace_etcd.diagnosis.advice.combined import remedy_to_change, remedy_to_change_by_hand
 from replace_etcd.diagnosis.changes.of_template import Change
 from replace_etcd.diagnosis.changes.safe_start import remedy_to_turn_off
+from replace_etcd.diagnosis.observation import kept_data
+from replace_etcd.diagnosis.observation.value import MemberEvidence
+from replace_etcd.diagnosis.survey import many_etcds
 from replace_etcd.kubernetes.objects import Claim, StatefulSet
 from replace_etcd.kubernetes.shapes.template_edits import setting
 from replace_etcd.models.result import ReplacementResult
 from replace_etcd.models.survey import SurveyRequest
-from replace_etcd.observation import kept_data
-from replace_etcd.observation.value import MemberEvidence
 from replace_etcd.recovery.target import refuse_rights
-from replace_etcd.survey import many_etcds
 from tests.support.activity_harness import ActivityHarness
 from tests.support.backends.lab import lab_backend
 from tests.support.kubernetes import audit_log
@@ -74,7 +74,7 @@ async def test_it_only_reads_from_health_to_a_lost_quorum(tmp_path):
         code, output, errors = await diagnose("", HOME=str(tmp_path), PYTHONPROFILEIMPORTTIME="1")
         assert (code, output.splitlines()[-1]) == (0, "All three members are healthy."), errors
         assert [line.split()[3] for line in output.splitlines()[2:5]].count("leader") == 1
-        assert "replace_etcd.survey.direct" in errors
+        assert "replace_etcd.diagnosis.survey.direct" in errors
         assert "temporalio" not in errors
 
         code, output, errors = await diagnose(kubeconfig, "--user-cluster", "user-clustr-1")

@@ -9,18 +9,18 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from activities.doctor import examine_health
+from activities.inspections.doctor import examine_health
 from lab.binaries import distributed_etcd_folder, etcd_assets
 from lab.kube_client import KubeClient
 from lab.nodes.tasks import cancelled
 from lab.options import LabOptions
+from replace_etcd.diagnosis.observation.observe import observe, read_objects
 from replace_etcd.etcd import joining, progress
 from replace_etcd.etcd.client_pod import ClientPod
 from replace_etcd.etcd.health import read_health
 from replace_etcd.etcd.survivors import Survivors
 from replace_etcd.kubernetes.shapes.etcdctl_access import documented_access
 from replace_etcd.models.errors import NoProgress
-from replace_etcd.observation.observe import observe, read_objects
 from replace_etcd.settings import Settings
 from tests.support.etcd.etcd_checks import NAMESPACE, check, deploy, refusals
 from tests.support.etcd.loopback_etcd import FAILED, SURVIVORS, loopback_etcd

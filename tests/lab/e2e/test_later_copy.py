@@ -12,7 +12,7 @@ import pytest
 from lab.fixture.names import NAMESPACE, REPLICAS, STATEFUL_SET
 from lab.options import LabOptions
 from replace_etcd.cli.exits import Exit
-from replace_etcd.snapshot.file import TrailingChecksum
+from replace_etcd.etcd.snapshot.file import TrailingChecksum
 from tests.support.backends.lab import lab_backend, proxied_lab_backend
 from tests.support.backends.real_nodes import eventually
 from tests.support.clients.local_mode import hold, person

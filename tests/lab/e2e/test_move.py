@@ -12,7 +12,7 @@ from lab.options import LabOptions
 from replace_etcd.cli.commands.lab import ROOM_ELSEWHERE
 from replace_etcd.kubernetes.cluster import CLAIM, NODE, POD, VOLUME
 from replace_etcd.kubernetes.edits.patches import added
-from replace_etcd.kubernetes.placement.storage import KEPT_FOR
+from replace_etcd.kubernetes.placement.binding import KEPT_FOR
 from replace_etcd.models.plan import NOTHING_TO_REPLACE
 from tests.support.audit.own_audit import kept_audit, newest_summary
 from tests.support.clients.local_mode import person

@@ -30,7 +30,7 @@ async def is_accepted(kubectl, removal):
     return True
 
 
-@carries_out("activities.verification.remedy_to_remove")
+@carries_out("activities.replacement.verification.remedy_to_remove")
 @pytest.mark.tier("ci")
 @pytest.mark.needs("namespaces", "kubectl", "etcd-3.5")
 async def test_run_holds_and_replaces_the_member_again_after_its_removal(tmp_path):

@@ -12,11 +12,11 @@ from lab.fixture.names import claim_of, volume_of
 from lab.models import LabStatus
 from lab.options import LabOptions
 from replace_etcd.cli.commands.lab import ROOM_ELSEWHERE
+from replace_etcd.diagnosis.observation.permissions import Right
 from replace_etcd.kubernetes.cluster import CLAIM, POD, STATEFUL_SET, VOLUME
-from replace_etcd.kubernetes.placement.storage import KEPT_FOR
+from replace_etcd.kubernetes.placement.binding import KEPT_FOR
 from replace_etcd.models.result import ReplacementResult
-from replace_etcd.observation.permissions import Right
-from replace_etcd.preflight.rights import new_volume_rights, volume_trial_rights
+from replace_etcd.replacement.preflight.rights import new_volume_rights, volume_trial_rights
 from tests.support.kubernetes.deleted_node import delete_node
 from tests.support.product import (
     NAMESPACE,

@@ -13,12 +13,12 @@ from temporalio.client import WorkflowFailureError
 
 from lab.fixture.names import OTHER_NAMESPACE
 from lab.fixture.shapes import CONFIG_MAP as OPTIONS
+from replace_etcd.diagnosis.observation.permissions import Right
 from replace_etcd.kubernetes.cluster import CONFIG_MAP
-from replace_etcd.kubernetes.shapes.flag_in_config_map import COPY_OF, copy_name
+from replace_etcd.kubernetes.shapes.config_maps import COPY_OF, copy_name
 from replace_etcd.models.plan import Check, Plan, Verdict
 from replace_etcd.models.result import Outcome
-from replace_etcd.observation.permissions import Right
-from replace_etcd.preflight.rights import (
+from replace_etcd.replacement.preflight.rights import (
     copy_rights,
     event_rights,
     lock_rights,

@@ -120,7 +120,7 @@ async def test_learner_of_a_held_replacement_does_not_pass_for_a_quorum(tmp_path
         assert [member.healthy for member in (await product.judgement()).members] == [True] * 3
 
 
-@carries_out("record.unfinished_recovery.how_to_continue")
+@carries_out("diagnosis.unfinished_recovery.how_to_continue")
 async def test_the_command_of_diagnose_finishes_a_recovery_that_was_terminated_in_the_switch(tmp_path):
     settings = {"REPLACE_ETCD_SNAPSHOT_DIR": str(tmp_path), "REPLACE_ETCD_JANITOR_INTERVAL_SECONDS": "0"}
     async with product_behind_proxy(tmp_path, etcd_35("simulated"), **settings) as product:

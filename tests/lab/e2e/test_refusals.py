@@ -13,7 +13,7 @@ from lab.fixture.neighbours import OWNER_RESOURCE
 from lab.options import LabOptions
 from replace_etcd.models.errors import PreconditionFailed
 from replace_etcd.models.plan import Verdict
-from replace_etcd.preflight.recheck import Moment, recheck_before_change
+from replace_etcd.replacement.preflight.recheck import Moment, recheck_before_change
 from tests.support.activity_harness import ActivityHarness, activities_in_lab
 from tests.support.kubernetes.other_objects import named, other_etcd, pod_on, refused, said_of, there_is
 from tests.support.product import NAMESPACE

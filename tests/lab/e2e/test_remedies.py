@@ -222,48 +222,60 @@ WITH_FLAGS = [
         only_reads=True,
     ),
     Row("diagnosis.etcd_start.check_membership_scripts", "membership", init_container_rejoins),
-    Row("preflight.flag.remedy_to_set_flag", FLAG, no_flag),
+    Row("replacement.preflight.flag.remedy_to_set_flag", FLAG, no_flag),
     Row(
-        "preflight.flag.remedy_to_set_flag",
+        "replacement.preflight.flag.remedy_to_set_flag",
         FLAG,
         flag_twice,
         editor="/- --initial-cluster-state=existing/d",
     ),
     Row(
-        "preflight.new_member.remedy_to_set_initial_cluster",
+        "replacement.preflight.new_member.remedy_to_set_initial_cluster",
         "--initial-cluster",
         initial_cluster_lacks_a_member,
     ),
     Row("diagnosis.changes.memory.remedy_to_raise", "memory of the new pod", lower_memory_limit),
-    Row("preflight.new_member.check_probes", "probes of new pods", impatient_probe),
+    Row("replacement.preflight.new_member.check_probes", "probes of new pods", impatient_probe),
     Row(
-        "preflight.new_member.remedy_to_publish_all_pods",
+        "replacement.preflight.new_member.remedy_to_publish_all_pods",
         "names of new pods",
         service_names_ready_pods,
     ),
     Row(
-        "preflight.controllers.remedy_to_remove_ownership",
+        "replacement.preflight.controllers.remedy_to_remove_ownership",
         "no other manager",
         controller_applies_the_strategy,
     ),
     Row("diagnosis.repair.membership.remedy_to_scale", "StatefulSet", scaled_to_two),
-    Row("preflight.admin_cluster.remedy_to_delete_config_map", "fleet-wide stop", fleet_is_stopped),
-    Row("preflight.admin_cluster.remedy_to_delete_config_map", "StatefulSet", record_of_a_deleted_etcd),
-    Row("preflight.resume.check_record", "no other replacement", record_is_taken_by_hand),
+    Row(
+        "replacement.preflight.admin_cluster.remedy_to_delete_config_map", "fleet-wide stop", fleet_is_stopped
+    ),
+    Row(
+        "replacement.preflight.admin_cluster.remedy_to_delete_config_map",
+        "StatefulSet",
+        record_of_a_deleted_etcd,
+    ),
+    Row("replacement.preflight.resume.check_record", "no other replacement", record_is_taken_by_hand),
     Row(
         "diagnosis.advice.outside_template.remedy_to_create",
         "every replica has a pod",
         pod_is_not_admitted,
         repair=admit_pods,
     ),
-    Row("preflight.node.check_cordon", "no cordon", node_is_cordoned),
-    Row("preflight.new_pod.remedy_to_fit_node", "scheduling of the new pod", node_is_tainted),
-    Row("preflight.old_pod.check_old_pod", "end of the old pod", pod_has_a_finalizer),
-    Row("preflight.new_pod.check_scheduler", "scheduler of the new pod", scheduling_gate),
-    Row("preflight.volume.check_alone_on_claim", "no other pod on the volume", another_pod_on_the_volume),
-    Row("preflight.own_pods.check_utility_pod", "utility Pod", name_of_the_utility_pod_is_taken),
+    Row("replacement.preflight.node.check_cordon", "no cordon", node_is_cordoned),
+    Row("replacement.preflight.new_pod.remedy_to_fit_node", "scheduling of the new pod", node_is_tainted),
+    Row("replacement.preflight.old_pod.check_old_pod", "end of the old pod", pod_has_a_finalizer),
+    Row("replacement.preflight.new_pod.check_scheduler", "scheduler of the new pod", scheduling_gate),
+    Row(
+        "replacement.preflight.volume.check_alone_on_claim",
+        "no other pod on the volume",
+        another_pod_on_the_volume,
+    ),
+    Row("replacement.preflight.own_pods.check_utility_pod", "utility Pod", name_of_the_utility_pod_is_taken),
 ]
-NEW_CLAIM = Row("preflight.volume.remedy_with_new_claim", "volume of the new pod", claim_is_being_deleted)
+NEW_CLAIM = Row(
+    "replacement.preflight.volume.remedy_with_new_claim", "volume of the new pod", claim_is_being_deleted
+)
 
 
 def carries_out_rows(rows):
@@ -343,14 +355,19 @@ WITH_A_CONFIG_MAP = [
         "--force-new-cluster",
         config_map_forces_a_new_cluster,
     ),
-    Row("preflight.flag.remedy_to_set_flag", FLAG, config_map_has_no_state, editor="s/unheard-of/new/"),
     Row(
-        "preflight.new_member.remedy_to_set_initial_cluster",
+        "replacement.preflight.flag.remedy_to_set_flag",
+        FLAG,
+        config_map_has_no_state,
+        editor="s/unheard-of/new/",
+    ),
+    Row(
+        "replacement.preflight.new_member.remedy_to_set_initial_cluster",
         "--initial-cluster",
         config_map_lacks_a_member,
     ),
     Row(
-        "preflight.admin_cluster.remedy_to_delete_config_map",
+        "replacement.preflight.admin_cluster.remedy_to_delete_config_map",
         "copy of the ConfigMap",
         name_of_the_copy_is_taken,
     ),
@@ -366,14 +383,16 @@ async def test_each_remedy_works_for_options_in_a_config_map(tmp_path):
 
 
 @pytest.mark.tier("all")
-@carries_out("preflight.old_pod.check_other_nodes")
+@carries_out("replacement.preflight.old_pod.check_other_nodes")
 async def test_a_pod_whose_volume_can_move_is_kept_on_its_node(tmp_path):
     options = LabOptions(shapes=("network-disks",), spare_nodes=1)
     async with judged_context(options, "kube-etcd-1", tmp_path) as context:
-        await run_rows(context, [Row("preflight.old_pod.check_other_nodes", "start elsewhere", as_it_is)])
+        await run_rows(
+            context, [Row("replacement.preflight.old_pod.check_other_nodes", "start elsewhere", as_it_is)]
+        )
 
 
-@carries_out(NEW_CLAIM.remedy, "preflight.failed_member.refuse_without_peer_url")
+@carries_out(NEW_CLAIM.remedy, "replacement.preflight.failed_member.refuse_without_peer_url")
 @pytest.mark.kept_lab
 async def test_member_is_removed_for_a_new_claim_and_added_with_a_peer_url_by_hand(tmp_path):
     """For the second remedy, the template names no peer URL, and those of the survivors follow no common pattern."""
@@ -395,7 +414,7 @@ async def test_member_is_removed_for_a_new_claim_and_added_with_a_peer_url_by_ha
         assert check_of(await context.harness.plan(), "exactly one failed member").verdict is Verdict.OK
 
 
-@carries_out("preflight.survivors.check_statuses")
+@carries_out("replacement.preflight.survivors.check_statuses")
 async def test_a_learner_that_runs_beside_the_failed_member_is_removed(tmp_path):
     """Somebody has replaced kube-etcd-3 by hand, and has forgotten the promotion."""
     options = LabOptions(pod_management="Parallel", members=5)
@@ -432,7 +451,7 @@ async def test_a_learner_that_runs_beside_the_failed_member_is_removed(tmp_path)
 
 
 @pytest.mark.tier("all")
-@carries_out("preflight.image_scripts.remedy_to_set_variable")
+@carries_out("replacement.preflight.image_scripts.remedy_to_set_variable")
 async def test_a_start_from_a_snapshot_is_turned_off(tmp_path):
     async with activities_in_lab(LabOptions(shape="bitnami")) as harness:
         kubectl = Kubectl(harness.lab.kubeconfig, NAMESPACE, tmp_path)
@@ -484,7 +503,9 @@ async def test_a_moving_rollout_is_stopped_and_a_service_is_restored(tmp_path):
 
 
 @pytest.mark.tier("all")
-@carries_out("preflight.resume.check_record", "preflight.stateful_set.refuse_stateful_set")
+@carries_out(
+    "replacement.preflight.resume.check_record", "replacement.preflight.stateful_set.refuse_stateful_set"
+)
 async def test_another_replacement_is_stopped_or_finished(tmp_path):
     async with product_in_lab(LabOptions(), tmp_path) as product:
         kubeconfig, address = product.lab.kubeconfig, product.client.service_client.config.target_host

@@ -10,8 +10,8 @@ from lab.client import LabError
 from lab.etcd_gateway import encode
 from lab.fixture.names import METRICS_PORT, NAMESPACE, REPLICAS, STATEFUL_SET, node_of
 from lab.options import LabOptions
+from replace_etcd.diagnosis.observation.permissions import Right
 from replace_etcd.kubernetes.cluster import FIELD_MANAGER
-from replace_etcd.observation.permissions import Right
 from replace_etcd.temporal.replacements import has_worker
 from tests.lab.ui.incident import incident_tools
 from tests.support.backends.lab import connected_to

@@ -20,8 +20,7 @@ from lab.processes import Component
 from lab.temporal_server import running_temporal
 from replace_etcd.api.tokens import add, new_token
 from replace_etcd.audit.schema import engine_of, metadata
-from replace_etcd.temporal.encryption import decrypt
-from replace_etcd.temporal.encryption_keys import SETTING
+from replace_etcd.temporal.encryption import SETTING, decrypt
 from replace_etcd.temporal.replacements import handle
 from tests.support.audit import postgres
 from tests.support.backends.lab import lab_backend

@@ -20,12 +20,14 @@ import pytest
 import pytest_asyncio
 from temporalio.testing import ActivityEnvironment
 
-from activities.preflight import PreflightActivities
-from activities.snapshot import ATTEMPTS, SnapshotActivities
-from activities.utility_pod import UtilityPodActivities
+from activities.replacement.preflight import PreflightActivities
+from activities.replacement.snapshot import ATTEMPTS, SnapshotActivities
+from activities.replacement.utility_pod import UtilityPodActivities
 from lab.binaries import etcd_folder
 from lab.client import LabClient
 from lab.options import LabOptions
+from replace_etcd.etcd.snapshot import transfer
+from replace_etcd.etcd.snapshot.in_pod import LIMITED
 from replace_etcd.kubernetes.client.admin_cluster import KubernetesCluster, connect
 from replace_etcd.kubernetes.cluster import CONFIG_MAP, CommandResult
 from replace_etcd.kubernetes.pods.utility_pod import CONTAINER
@@ -39,10 +41,8 @@ from replace_etcd.models.errors import (
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.result import Snapshot
 from replace_etcd.models.steps import SnapshotInput, SnapshotTaken, StepInput
+from replace_etcd.runs.toolbox import Toolbox
 from replace_etcd.settings import Settings
-from replace_etcd.snapshot import transfer
-from replace_etcd.snapshot.in_pod import LIMITED
-from replace_etcd.steps.toolbox import Toolbox
 from replace_etcd.stored import record_from
 from tests.support.activity_harness import IDENTITY, ActivityHarness
 from tests.support.backends.kept_lab import KEEPER

@@ -6,7 +6,7 @@ from lab.fixture import facts_of
 from lab.options import LabOptions
 from replace_etcd.kubernetes.cluster import POD
 from replace_etcd.kubernetes.pods import trial_pod
-from replace_etcd.preflight.own_pods import IMAGE
+from replace_etcd.replacement.preflight.own_pods import IMAGE
 from replace_etcd.settings import PUBLIC_UTILITY_IMAGE, Settings
 from tests.support.activity_harness import activities_in_lab
 from tests.support.kubernetes.other_objects import pod_on

@@ -81,7 +81,7 @@ def is_whole(report):
 
 @pytest.mark.tier("ci")
 @carries_out(
-    "preflight.successor.remedy_to_uncordon",
+    "replacement.preflight.successor.remedy_to_uncordon",
     "diagnosis.evidence.unfinished_run.remedy_to_continue",
     "runs.situations.remedy_to_let_go",
 )

@@ -6,7 +6,7 @@ from lab.fixture import facts_of
 from lab.fixture.names import NAMESPACE, REPLICAS
 from lab.options import LabOptions
 from replace_etcd.kubernetes.pods.kept_data import LAST_HISTORY
-from replace_etcd.preflight.old_data import LAST_START
+from replace_etcd.replacement.preflight.old_data import LAST_START
 from tests.support.product import product_in_lab
 from tests.support.recoveries.recovery import next_question, write
 from tests.support.recoveries.split import keys_of, split_off, typed
@@ -153,7 +153,7 @@ async def test_without_a_shell_diagnose_names_the_first_and_the_newest_history(t
 
 @IN_ALL
 @pytest.mark.needs("kubectl")
-@carries_out("preflight.old_data.last_start")
+@carries_out("replacement.preflight.old_data.last_start")
 async def test_the_survivors_last_start_is_shown_for_data_that_is_gone(tmp_path):
     async with lab(tmp_path) as product:
         await write(product, SECOND, "real")

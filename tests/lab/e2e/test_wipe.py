@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from activities.data_directory import DataDirectoryActivities
-from activities.utility_pod import UtilityPodActivities
+from activities.replacement.data_directory import DataDirectoryActivities
+from activities.replacement.utility_pod import UtilityPodActivities
 from lab.options import LabOptions
 from replace_etcd.kubernetes.client.admin_cluster import connect
 from replace_etcd.kubernetes.cluster import AdminCluster, CommandResult
@@ -19,8 +19,8 @@ from replace_etcd.kubernetes.pods.utility_pod import CONTAINER
 from replace_etcd.kubernetes.pods.wipe import WIPE
 from replace_etcd.models.errors import PreconditionFailed
 from replace_etcd.models.steps import StepInput, UtilityPodInput
+from replace_etcd.runs.toolbox import TemporalIdentity, Toolbox
 from replace_etcd.settings import Settings
-from replace_etcd.steps.toolbox import TemporalIdentity, Toolbox
 from tests.support.activity_harness import ActivityHarness
 from tests.support.backends.kept_lab import KEEPER
 from tests.support.product import NAMESPACE

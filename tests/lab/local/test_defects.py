@@ -53,7 +53,7 @@ async def test_a_defect_ends_the_command_after_one_attempt(ann, etcd, command, c
 
 IN_THREE_STEPS = """
 from temporalio import activity
-from replace_etcd.steps import step
+from replace_etcd.runs import step
 from replace_etcd.cli.app import kubectl_main
 from tests.support.faults.lease import short_lease
 

@@ -12,7 +12,7 @@ import pytest
 from lab.options import LabOptions
 from replace_etcd.cli.exits import Exit
 from replace_etcd.kubernetes.cluster import CONFIG_MAP
-from replace_etcd.record.fence import LEASE
+from replace_etcd.kubernetes.record.fence import LEASE
 from tests.support.backends.lab import lab_backend, proxied_lab_backend
 from tests.support.clients.local_mode import hold, person
 from tests.support.product import FAILED, NAMESPACE, SETTINGS, SURVIVORS, as_before, nothing_lost
@@ -166,7 +166,7 @@ async def test_ctrl_c_offers_no_rollback_after_the_removal(ann, etcd):
 
 
 @pytest.mark.tier("all")
-@carries_out("preflight.resume.check_record")
+@carries_out("replacement.preflight.resume.check_record")
 async def test_a_second_person_is_told_who_holds_the_record(ann, etcd, backend, tmp_path):
     await killed(ann, etcd, AFTER)
     async with person(tmp_path, backend.worker_kubeconfig, "bob") as bob:

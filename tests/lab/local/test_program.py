@@ -8,9 +8,9 @@ import pytest
 
 from lab.binaries import temporal_program
 from replace_etcd.cli import local_mode
-from replace_etcd.local import LocalError, server
-from replace_etcd.local.server import server_of, version_of
-from replace_etcd.local.session import _client_of
+from replace_etcd.cli.local import LocalError, server
+from replace_etcd.cli.local.server import server_of, version_of
+from replace_etcd.cli.local.session import _client_of
 from tests.support.waiting import until
 
 LONGEST_SOCKET_ON_MACOS = 103

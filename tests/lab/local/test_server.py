@@ -12,8 +12,8 @@ import pytest
 
 from lab.binaries import temporal_program
 from replace_etcd.cli.exits import Exit
-from replace_etcd.local.server import server_of
-from replace_etcd.local.session import _client_of
+from replace_etcd.cli.local.server import server_of
+from replace_etcd.cli.local.session import _client_of
 from tests.support.clients.binaries import beside_python
 
 pytestmark = pytest.mark.needs("namespaces")

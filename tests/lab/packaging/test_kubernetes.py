@@ -16,8 +16,8 @@ from lab.binaries import control_plane_folder
 from lab.pki import AdminPki
 from replace_etcd import __version__
 from replace_etcd.api.settings import ApiSettings
-from replace_etcd.observation.permissions import Right
-from replace_etcd.preflight.rights import (
+from replace_etcd.diagnosis.observation.permissions import Right
+from replace_etcd.replacement.preflight.rights import (
     copy_rights,
     drill_rights,
     event_rights,

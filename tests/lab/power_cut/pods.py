@@ -11,8 +11,8 @@ from replace_etcd.etcd.health import read_statuses
 from replace_etcd.etcd.keyspace import compare_data
 from replace_etcd.kubernetes.cluster import CommandResult
 from replace_etcd.kubernetes.objects import Pod
+from replace_etcd.runs.toolbox import Toolbox
 from replace_etcd.settings import Settings
-from replace_etcd.steps.toolbox import Toolbox
 from tests.lab.power_cut.cluster import run
 
 PLACE = SimpleNamespace(user_cluster="shop", container="etcd", etcdctl=None)

@@ -4,7 +4,7 @@ import pytest
 
 from lab.binaries import etcd_assets
 from replace_etcd.kubernetes.cluster import CommandResult
-from replace_etcd.recovery.volumes.distribution import distribute, state_in, state_on_worker
+from replace_etcd.recovery.restore.restored_data import distribute, state_in, state_on_worker
 from replace_etcd.recovery.volumes.opened_copy import WITHOUT_LOGIN
 from replace_etcd.recovery.volumes.volume import MemberVolume
 from tests.lab.power_cut.cluster import cluster_of

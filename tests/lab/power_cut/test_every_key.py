@@ -8,15 +8,16 @@ import subprocess
 import pytest
 
 from lab.binaries import etcd_assets
+from replace_etcd.etcd import ranges as comparison
+from replace_etcd.etcd import ranges as walk
 from replace_etcd.etcd.client import EtcdClient
 from replace_etcd.etcd.health import read_statuses
 from replace_etcd.etcd.keyspace import compare_data, compare_in_full
-from replace_etcd.etcd.ranges import comparison, walk
 from replace_etcd.kubernetes.cluster import CommandResult
 from replace_etcd.models import large_database
 from replace_etcd.models.errors import OutcomeUnknown
+from replace_etcd.runs.toolbox import Toolbox
 from replace_etcd.settings import Settings
-from replace_etcd.steps.toolbox import Toolbox
 from tests.lab.power_cut.cluster import cluster_of, put
 from tests.lab.power_cut.pods import PLACE, PODS, Pods
 from tests.support.waiting import until

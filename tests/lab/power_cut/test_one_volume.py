@@ -9,12 +9,12 @@ import pytest
 
 from replace_etcd.etcd.etcdctl import ENDPOINT_STATUS, parse_status
 from replace_etcd.recovery.restore.examination import Examination
+from replace_etcd.recovery.restore.restored_data import distribute, state_in
 from replace_etcd.recovery.restore.source import Reader
 from replace_etcd.recovery.restore.source_snapshot import save_source
-from replace_etcd.recovery.volumes.distribution import distribute, state_in
+from replace_etcd.recovery.volumes.comparison import replay_confirms
 from replace_etcd.recovery.volumes.opened_copy import WITHOUT_LOGIN, delete_copies
 from replace_etcd.recovery.volumes.volume import MemberVolume
-from replace_etcd.recovery.volumes.whole_log import replay_confirms
 from tests.lab.power_cut.cluster import cluster_of, copy_directory
 from tests.lab.power_cut.trial import as_if_large
 from tests.support.etcd.volume_directories import Directories, member_volumes

@@ -15,7 +15,7 @@ from sqlalchemy import text
 
 from lab.control_plane.serving import LOOPBACK, reserve_port
 from replace_etcd.audit.schema import engine_of
-from replace_etcd.programs import Program, ProgramUnavailable, installed
+from replace_etcd.runtime.programs import Program, ProgramUnavailable, installed
 
 OWNER = "owner"
 NOBODY = 65534

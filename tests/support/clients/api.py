@@ -12,8 +12,7 @@ from fastapi import FastAPI
 from temporalio.client import Client
 
 from replace_etcd.api import app, tokens
-from replace_etcd.api.metrics import Metrics
-from replace_etcd.api.services import Services
+from replace_etcd.api.services import Metrics, Services
 from replace_etcd.api.settings import ApiSettings
 from replace_etcd.api.tokens import TokenFile
 from replace_etcd.audit.keeper import AuditKeeper

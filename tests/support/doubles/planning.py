@@ -3,6 +3,8 @@
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 
+from replace_etcd.diagnosis.observation.surroundings import Surroundings
+from replace_etcd.diagnosis.observation.value import MajorityView
 from replace_etcd.kubernetes.cluster import CommandResult
 from replace_etcd.kubernetes.objects import Claim, Node, PersistentVolume
 from replace_etcd.kubernetes.pods.new_pod import new_pod
@@ -13,11 +15,9 @@ from replace_etcd.models.etcd_diagnosis import Cure, EtcdDiagnosis, MemberDiagno
 from replace_etcd.models.plan import Member, Resume, Verdict
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.target import Survivor
-from replace_etcd.observation.surroundings import Surroundings
-from replace_etcd.observation.value import MajorityView
-from replace_etcd.preflight.attempt import PreflightAttempt
-from replace_etcd.preflight.cause import Silence
-from replace_etcd.preflight.facts import (
+from replace_etcd.replacement.preflight.attempt import PreflightAttempt
+from replace_etcd.replacement.preflight.cause import Silence
+from replace_etcd.replacement.preflight.facts import (
     CertificateMounts,
     Manifest,
     Members,
@@ -28,10 +28,10 @@ from replace_etcd.preflight.facts import (
     Site,
     Unfinished,
 )
-from replace_etcd.preflight.procedure import PlannedProcedure
-from replace_etcd.preflight.procedures.runbook import PlannedRunbook
-from replace_etcd.preflight.resume import resume_with_silent_member
-from replace_etcd.preflight.survivors import ConfirmedEtcd
+from replace_etcd.replacement.preflight.procedure import PlannedProcedure
+from replace_etcd.replacement.preflight.procedures.runbook import PlannedRunbook
+from replace_etcd.replacement.preflight.resume import resume_with_silent_member
+from replace_etcd.replacement.preflight.survivors import ConfirmedEtcd
 from replace_etcd.settings import Settings
 from tests.support.doubles import stateful_sets
 from tests.support.etcd.scripted_etcd import NAMES, ScriptedEtcd, status_of

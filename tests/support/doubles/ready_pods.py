@@ -8,8 +8,8 @@ from replace_etcd.kubernetes.cluster import CONFIG_MAP, NODE, AdminCluster, Comm
 from replace_etcd.kubernetes.objects import ConfigMap, Node, Pod
 from replace_etcd.models.errors import Conflict, NotYet
 from replace_etcd.models.target import ReplacementTarget
+from replace_etcd.runs.toolbox import Toolbox
 from replace_etcd.settings import Settings
-from replace_etcd.steps.toolbox import Toolbox
 from tests.support.scripted.script import TARGET
 
 OF_ROOT = TARGET.model_copy(

@@ -7,20 +7,20 @@ from typing import Any
 
 from temporalio.testing import ActivityEnvironment
 
+from replace_etcd.diagnosis.observation.observe import WaitLimits
 from replace_etcd.kubernetes.objects import Object, Pod, StatefulSet
 from replace_etcd.kubernetes.shapes.pod_template import find_flag
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.steps import StepResult
-from replace_etcd.observation.observe import WaitLimits
-from replace_etcd.preflight.attempt import PreflightAttempt
-from replace_etcd.preflight.cause import Silence, confirm_silence
-from replace_etcd.preflight.facts import IdentifiedEtcd, Manifest, Unfinished, Unidentified
-from replace_etcd.preflight.members import examine_members
-from replace_etcd.preflight.procedures.runbook import PlannedRunbook
-from replace_etcd.preflight.stateful_set import ExaminedObjects
-from replace_etcd.preflight.survivors import AskedSurvivors, ask_survivors
+from replace_etcd.replacement.preflight.attempt import PreflightAttempt
+from replace_etcd.replacement.preflight.cause import Silence, confirm_silence
+from replace_etcd.replacement.preflight.facts import IdentifiedEtcd, Manifest, Unfinished, Unidentified
+from replace_etcd.replacement.preflight.members import examine_members
+from replace_etcd.replacement.preflight.procedures.runbook import PlannedRunbook
+from replace_etcd.replacement.preflight.stateful_set import ExaminedObjects
+from replace_etcd.replacement.preflight.survivors import AskedSurvivors, ask_survivors
+from replace_etcd.runs.step import step
 from replace_etcd.runtime.gather import gather
-from replace_etcd.steps.step import step
 from tests.support.etcd.scripted_etcd import NAMES, ScriptedEtcd
 
 NO_WAITS = WaitLimits(answer=5, slow_answer=10, pause=0)

@@ -15,8 +15,8 @@ from replace_etcd.kubernetes.cluster import AdminCluster, CommandResult, Kind, O
 from replace_etcd.models.errors import OutcomeUnknown
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.record import Record
+from replace_etcd.runs.toolbox import TemporalIdentity, Toolbox
 from replace_etcd.settings import Settings
-from replace_etcd.steps.toolbox import TemporalIdentity, Toolbox
 from replace_etcd.temporal.runs import Chain, UnrecordedEnd
 
 NAMES = ("kube-etcd-0", "kube-etcd-1", "kube-etcd-2")

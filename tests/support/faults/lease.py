@@ -2,7 +2,7 @@
 
 from unittest.mock import patch
 
-from replace_etcd.record import fence
+from replace_etcd.kubernetes.record import fence
 
 DIVISOR = 10
 

@@ -26,12 +26,11 @@ from lab.judge import Sighting
 from lab.kube_client import ApiError, Json, KubeClient
 from replace_etcd.etcd.client import END, in_one_command
 from replace_etcd.kubernetes.objects import Pod
-from replace_etcd.kubernetes.pods import gate
+from replace_etcd.kubernetes.pods import gated_pod
 from replace_etcd.kubernetes.pods.gated_pod import END_UTILITY_CONTAINER
+from replace_etcd.kubernetes.pods.next_volume import is_of_volume_trial
 from replace_etcd.kubernetes.pods.utility_pod import CONTAINER as UTILITY_CONTAINER
-from replace_etcd.kubernetes.pods.volume_contents import CONTENTS
-from replace_etcd.kubernetes.pods.volume_trial import is_of_volume_trial
-from replace_etcd.kubernetes.pods.wipe import DELETE_OLD_DATA
+from replace_etcd.kubernetes.pods.wipe import CONTENTS, DELETE_OLD_DATA
 from tests.support.etcd.empty_database import empty_database
 from tests.support.faults import etcdctl
 from tests.support.faults.etcdctl import Answer, UnknownCommand
@@ -474,7 +473,7 @@ class Nodes[C: Cluster]:
 
     async def _run_in_utility_container(self, cluster: C, running: Running, command: list[str]) -> Answer:
         if command[-1] == END_UTILITY_CONTAINER:
-            running.restarts += gate.is_closed(Pod(running.pod))
+            running.restarts += gated_pod.is_closed(Pod(running.pod))
             await self._report(cluster.namespace, running)
             return Answer()
         if command[0] == "etcdctl":
@@ -527,7 +526,7 @@ class Nodes[C: Cluster]:
 
 def _member_of(pod: Json) -> str:
     name = str(pod["metadata"]["name"])
-    return name if gate.is_closed(Pod(pod)) else name.removesuffix(LEARNER)
+    return name if gated_pod.is_closed(Pod(pod)) else name.removesuffix(LEARNER)
 
 
 def _pod_status(running: Running, *, ready: bool) -> Json:
@@ -541,10 +540,10 @@ def _pod_status(running: Running, *, ready: bool) -> Json:
     at_gate = {
         "waiting": {
             "reason": "CreateContainerConfigError",
-            "message": f"missing value for {gate.GATE_VARIABLE}",
+            "message": f"missing value for {gated_pod.GATE_VARIABLE}",
         }
     }
-    is_closed = gate.is_closed(Pod(running.pod))
+    is_closed = gated_pod.is_closed(Pod(running.pod))
     if is_closed and running.restarts:
         last = {"lastState": {"terminated": {"exitCode": 0}}}
     return {

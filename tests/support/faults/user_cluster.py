@@ -14,7 +14,7 @@ from lab.fixture.names import CONTAINER, DISRUPTION_BUDGET, REPLICAS, SECRET, ST
 from lab.kube_client import Json, KubeClient
 from lab.nodes.node_object import node as node_object
 from lab.nodes.node_object import status as node_status
-from replace_etcd.kubernetes.placement.storage import trial_claim_name
+from replace_etcd.kubernetes.placement.binding import trial_claim_name
 from replace_etcd.stored import record_from
 from tests.support.faults.judge import ClusterState, Listed, Pod
 

@@ -19,7 +19,7 @@ import worker
 from replace_etcd.etcd import client
 from replace_etcd.kubernetes.client import admin_cluster, api_server, websocket
 from replace_etcd.kubernetes.client.admin_cluster import KubernetesCluster
-from replace_etcd.steps import step
+from replace_etcd.runs import step
 from tests.support.faults.killer import again_and_again
 from tests.support.faults.lease import short_lease
 from tests.support.faults.proxy import PREFIX

@@ -15,8 +15,8 @@ import yaml
 
 from lab.fixture.names import NAMESPACE, STATEFUL_SET
 from lab.processes import Component
-from replace_etcd.local.server_host import free_port
-from replace_etcd.programs import Program, installed
+from replace_etcd.cli.local.server_host import free_port
+from replace_etcd.runtime.programs import Program, installed
 from tests.support.lab.kubectl import Kubectl
 from tests.support.network.addresses import refused_address
 from tests.support.waiting import until

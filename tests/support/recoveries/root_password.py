@@ -5,8 +5,7 @@ import secrets
 from contextlib import suppress
 
 from lab.client import LabError
-from replace_etcd.etcd.command_results import PASSWORD_REJECTED
-from replace_etcd.etcd.etcdctl import LOG_IN
+from replace_etcd.etcd.etcdctl import LOG_IN, PASSWORD_REJECTED
 from replace_etcd.kubernetes.cluster import STATEFUL_SET
 from replace_etcd.kubernetes.edits.patches import added
 from replace_etcd.kubernetes.objects import Pod

@@ -11,9 +11,8 @@ from replace_etcd.models.doctor import DoctorResult
 from replace_etcd.models.etcd_diagnosis import Cure, EtcdDiagnosis
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.recovery import Procedure
-from replace_etcd.models.recovery_steps import QuorumReached
+from replace_etcd.models.recovery_steps import CompactionDone, Defragmented, QuorumReached, TemplateChanged
 from replace_etcd.models.repair import Repair, Space
-from replace_etcd.models.repair_steps import CompactionDone, Defragmented, TemplateChanged
 from replace_etcd.models.steps import ApprovalChecked, PreflightResult
 from replace_etcd.models.survey import SurveyResult
 from tests.support.scripted import scripted_recovery

@@ -8,9 +8,9 @@ from lab.fixture import user_cluster
 from lab.fixture.names import REPLICAS, SERVICE, node_of
 from lab.pki import LOOPBACK, Authority
 from replace_etcd.cli.render.diagnose import as_json_text
-from replace_etcd.preflight.template import describe
+from replace_etcd.diagnosis.survey.direct import survey_directly
+from replace_etcd.replacement.preflight.template import describe
 from replace_etcd.settings import Settings
-from replace_etcd.survey.direct import survey_directly
 from tests.support.lab.kubectl import Kubectl
 from tests.support.product import run_cli
 from tests.support.remedies.commands import paste

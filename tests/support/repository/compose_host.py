@@ -20,7 +20,7 @@ from pathlib import Path
 from lab.binaries import DEFAULT_PATH, system_program, temporal_program
 from lab.processes import die_with_parent
 from lab.temporal_server import VERSION_CHECK
-from replace_etcd.programs import Program, installed
+from replace_etcd.runtime.programs import Program, installed
 from tests.support.repository.compose import SERVICES, environment_of, expanded
 from tests.support.repository.documents import ROOT
 from tests.support.waiting import until

@@ -8,9 +8,9 @@ import pytest
 from lab.control_plane import ControlPlane
 from lab.kubeconfig import write_kubeconfig
 from lab.pki import AdminPki
+from replace_etcd.diagnosis.observation.permissions import Right
 from replace_etcd.kubernetes.client.admin_cluster import connect
 from replace_etcd.kubernetes.cluster import AdminCluster
-from replace_etcd.observation.permissions import Right
 from tests.support.lab.scratch_namespace import ScratchNamespace
 
 RBAC = "rbac.authorization.k8s.io"

@@ -7,7 +7,7 @@ from typing import Any
 
 import yaml
 
-from replace_etcd.observation.permissions import Right
+from replace_etcd.diagnosis.observation.permissions import Right
 
 Json = dict[str, Any]
 

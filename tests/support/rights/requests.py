@@ -10,7 +10,7 @@ from functools import cache
 from urllib.parse import parse_qsl, urlsplit
 
 from lab.fixture.names import NAMESPACE
-from replace_etcd.observation.permissions import Right
+from replace_etcd.diagnosis.observation.permissions import Right
 from tests.support.rights.installations import CHART, GKE_CHART, PROCESS, TENANT, allows, installations
 from tests.support.suite import ledger
 

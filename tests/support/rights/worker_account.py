@@ -12,9 +12,9 @@ from lab.client import LabClient
 from lab.kube_client import KubeClient
 from lab.options import LabOptions
 from lab.runner import running_lab
+from replace_etcd.diagnosis.observation.permissions import Right
 from replace_etcd.kubernetes.client.admin_cluster import connect
 from replace_etcd.models.plan import Plan
-from replace_etcd.observation.permissions import Right
 from replace_etcd.temporal.replacements import has_worker
 from tests.support.activity_harness import ActivityHarness
 from tests.support.backends.lab import connected_to

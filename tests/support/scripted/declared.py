@@ -3,7 +3,7 @@
 from datetime import timedelta
 
 import worker
-from replace_etcd.steps.step import StepOptions, options_of
+from replace_etcd.runs.step import StepOptions, options_of
 from workflows.recovery.steps import saga as saga_of_recovery
 from workflows.replacement.steps import saga as saga_of_replacement
 

@@ -9,8 +9,8 @@ from unittest.mock import patch
 from temporalio.client import Client
 from temporalio.worker import UnsandboxedWorkflowRunner, Worker
 
-from activities import runs
-from activities.audit_log import AuditActivities
+from activities.engine import runs
+from activities.engine.audit_log import AuditActivities
 from replace_etcd.audit.keeper import AuditKeeper
 from replace_etcd.models import changed
 from replace_etcd.models.phase import IRREVERSIBLE, Phase, further
@@ -20,8 +20,8 @@ from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.models.workflow_format import FORMAT
 from replace_etcd.settings import Settings
 from replace_etcd.temporal.described_runs import TemporalRuns
+from replace_etcd.temporal.names import waits_of
 from replace_etcd.temporal.other_formats import IDENTITY_SUFFIX, OtherFormats
-from replace_etcd.temporal.task_queues import waits_of
 from tests.support.doubles.records import record
 from tests.support.scripted.script import Script
 from tests.support.scripted.scripted_recovery import script_recovery

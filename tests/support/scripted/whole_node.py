@@ -6,10 +6,10 @@ from contextlib import asynccontextmanager
 from temporalio.client import Client
 from temporalio.worker import UnsandboxedWorkflowRunner, Worker
 
-from activities.runs import ReplacementRunActivities
+from activities.engine.runs import ReplacementRunActivities
 from replace_etcd.models.failed_replicas import RunningReplacements
 from replace_etcd.models.survey import Health, Replacement, SurveyedEtcd, SurveyedMember, SurveyResult
-from replace_etcd.temporal.task_queues import waits_of
+from replace_etcd.temporal.names import waits_of
 from tests.support.scripted.script import Script
 from workflows.engine.delivery import DeliverAudit
 from workflows.inspections import SurveyEtcd

@@ -18,8 +18,8 @@ from lab.namespaces import isolation
 from lab.nodes.plain import landlock
 from lab.nodes.plain.requirements import obstacle
 from lab.real_nodes.requirements import what_is_missing
-from replace_etcd.programs import Program, ProgramUnavailable, installed
-from replace_etcd.programs.lock import ONLY_BY_NAME
+from replace_etcd.runtime.programs import Program, ProgramUnavailable, installed
+from replace_etcd.runtime.programs.lock import ONLY_BY_NAME
 from tests.support.audit import postgres
 
 

@@ -6,8 +6,7 @@ from pathlib import Path
 
 from temporalio.client import Client
 
-from replace_etcd.temporal.encryption import Encryption, data_converter
-from replace_etcd.temporal.encryption_keys import KeyFile
+from replace_etcd.temporal.encryption import Encryption, KeyFile, data_converter
 
 
 def line(key_id: str) -> str:

@@ -12,8 +12,8 @@ from temporalio.contrib.pydantic import pydantic_data_converter
 
 from lab.control_plane.serving import LOOPBACK, reserve_port
 from lab.temporal_server import TemporalServer
-from replace_etcd.monitoring import collector
-from replace_etcd.monitoring.gauges import serve_metrics
+from replace_etcd.shared_worker.monitoring import collector
+from replace_etcd.shared_worker.monitoring.gauges import serve_metrics
 from replace_etcd.temporal.service import register_search_attributes
 
 

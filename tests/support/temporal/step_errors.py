@@ -5,7 +5,7 @@ from temporalio.exceptions import FailureError
 from temporalio.testing import ActivityEnvironment
 from temporalio.worker import ActivityInboundInterceptor, ExecuteActivityInput
 
-from replace_etcd.steps.step_errors import StepErrors
+from replace_etcd.runs.step_errors import StepErrors
 
 
 class _Calling(ActivityInboundInterceptor):

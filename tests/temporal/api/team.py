@@ -5,13 +5,13 @@ import uuid
 import pytest
 from temporalio.worker import UnsandboxedWorkflowRunner, Worker
 
-from activities.audit_log import AuditActivities
+from activities.engine.audit_log import AuditActivities
 from replace_etcd.models.steps import PreflightResult
+from replace_etcd.runs.toolbox import TemporalIdentity, Toolbox
 from replace_etcd.runtime.logs import StepLogs
 from replace_etcd.settings import Settings
-from replace_etcd.steps.toolbox import TemporalIdentity, Toolbox
 from replace_etcd.temporal.described_runs import TemporalRuns
-from replace_etcd.temporal.task_queues import waits_of
+from replace_etcd.temporal.names import waits_of
 from tests.support.clients.site import awaiting_approval
 from tests.support.clients.terminal import until_polled
 from workflows.engine.delivery import DeliverAudit

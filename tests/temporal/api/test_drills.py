@@ -11,21 +11,21 @@ from aiohttp.test_utils import TestServer
 from temporalio.client import WorkflowFailureError
 from temporalio.worker import UnsandboxedWorkflowRunner, Worker
 
-from activities.audit_log import AuditActivities
-from activities.notifications import NotificationActivities
+from activities.engine.audit_log import AuditActivities
+from activities.engine.notifications import NotificationActivities
 from replace_etcd.audit.keeper import AuditKeeper
 from replace_etcd.audit.receivers import Receivers
 from replace_etcd.audit.views import Filters
 from replace_etcd.audit.year import year_of
 from replace_etcd.models.drill import Drilled, DrilledMember
 from replace_etcd.models.plan import Check
-from replace_etcd.monitoring.drills import PASSED_AT, DrillMetrics
-from replace_etcd.monitoring.replacements import ReplacementMetrics
+from replace_etcd.runs.toolbox import TemporalIdentity, Toolbox
 from replace_etcd.settings import Settings
-from replace_etcd.steps.toolbox import TemporalIdentity, Toolbox
+from replace_etcd.shared_worker.monitoring.collector import PASSED_AT, DrillMetrics
+from replace_etcd.shared_worker.monitoring.replacements import ReplacementMetrics
 from replace_etcd.temporal import any_id
 from replace_etcd.temporal.described_runs import TemporalRuns
-from replace_etcd.temporal.task_queues import waits_of
+from replace_etcd.temporal.names import waits_of
 from tests.support.clients.api import eventually
 from tests.support.clients.terminal import terminal, until_polled
 from tests.support.scripted.script import PLAN

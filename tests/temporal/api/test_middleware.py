@@ -12,9 +12,9 @@ from temporalio.worker import UnsandboxedWorkflowRunner, Worker
 
 from replace_etcd.api import lookup, tokens
 from replace_etcd.api.middleware import MAX_KEYS, RateLimits
+from replace_etcd.api.probes import STEP, UNWRITTEN, has_unwritten_events
 from replace_etcd.models.steps import Undelivered
-from replace_etcd.temporal.task_queues import waits_of
-from replace_etcd.temporal.unwritten_events import STEP, UNWRITTEN, has_unwritten_events
+from replace_etcd.temporal.names import waits_of
 from tests.support.audit.audit_store import Run
 from tests.support.clients.api import Api, Apis
 from tests.support.network.addresses import refused_address

@@ -9,11 +9,11 @@ import pytest
 
 from replace_etcd.api import tokens
 from replace_etcd.api.site import render
+from replace_etcd.models.answers import HAS_CHANGED
 from replace_etcd.models.audit import EventKind
 from replace_etcd.models.cluster_identity import ClusterIdentity
 from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.models.result import EtcdNow
-from replace_etcd.models.shown_question import HAS_CHANGED
 from replace_etcd.models.steps import PreflightResult, StepResult
 from tests.support.audit.audit_store import Run
 from tests.support.clients.api import standing, working

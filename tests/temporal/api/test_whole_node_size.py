@@ -9,7 +9,6 @@ from temporalio.client import WorkflowFailureError
 
 from replace_etcd.api import lookup
 from replace_etcd.models.failed_replicas import Continued, FailedReplica, FailedReplicasResult, Stage
-from replace_etcd.models.fleet_size import ROOM_FOR_REPLICAS, fitted, room_for, size_of
 from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.models.request import Approval
 from replace_etcd.models.result import Outcome
@@ -25,6 +24,7 @@ from tests.support.waiting import until
 from workflows import replace_failed_replicas
 from workflows.engine.questions import APPROVAL, Question
 from workflows.fleet.replicas import MOST_REPLICAS
+from workflows.fleet.size import ROOM_FOR_REPLICAS, fitted, room_for, size_of
 
 LIMIT, NOW = 2 * 1024 * 1024, datetime(2026, 1, 1, microsecond=1, tzinfo=UTC)
 LONGEST = {"stateful_set": "s" * 61, "replica": "s" * 61 + "-1", "node": "n" * 253}

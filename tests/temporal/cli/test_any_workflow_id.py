@@ -12,12 +12,12 @@ from temporalio.client import Client
 from temporalio.service import RPCError, RPCStatusCode
 from temporalio.testing import ActivityEnvironment
 
-from activities.runs import ReplacementRunActivities
+from activities.engine.runs import ReplacementRunActivities
 from replace_etcd.api.settings import AlertAction
 from replace_etcd.models import kinds
 from replace_etcd.models.failed_replicas import RunningQuery
 from replace_etcd.models.request import ReplacementRequest
-from replace_etcd.monitoring.replacements import WAITING, ReplacementMetrics
+from replace_etcd.shared_worker.monitoring.replacements import WAITING, ReplacementMetrics
 from replace_etcd.temporal import any_id, replacements
 from replace_etcd.temporal.described_runs import TemporalRuns
 from tests.support.clients.api import api, apis, standing, working

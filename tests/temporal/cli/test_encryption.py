@@ -6,7 +6,7 @@ import json
 import pytest
 
 from replace_etcd.temporal import replacements
-from replace_etcd.temporal.encryption_keys import SETTING
+from replace_etcd.temporal.encryption import SETTING
 from tests.support.clients.terminal import until_it_said_something, working
 from tests.support.temporal.encryption import encrypting, line
 

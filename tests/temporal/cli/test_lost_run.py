@@ -5,14 +5,14 @@ import shlex
 import pytest
 from temporalio.testing import ActivityEnvironment
 
-from activities.discovery import DiscoveryActivities
+from activities.inspections.etcd_clusters import DiscoveryActivities
 from replace_etcd.diagnosis.evidence.unfinished_run import remedy_to_continue
+from replace_etcd.diagnosis.survey.unfinished import remedy_to_finish
+from replace_etcd.diagnosis.unfinished_recovery import how_to_continue
 from replace_etcd.kubernetes.objects import StatefulSet
 from replace_etcd.models.discovery import DiscoveryRequest
 from replace_etcd.models.janitor import JanitorAction, RecoveryTakenOver
 from replace_etcd.models.phase import Phase
-from replace_etcd.record.unfinished_recovery import how_to_continue
-from replace_etcd.survey.unfinished import remedy_to_finish
 from tests.support.clients.terminal import working
 from tests.support.doubles.records import record
 from tests.support.etcd.etcd_checks import deploy

@@ -19,7 +19,7 @@ from replace_etcd.cli.exits import CliError
 from replace_etcd.models.janitor import JanitorAction
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.temporal import replacements, stalls
-from replace_etcd.temporal.task_queues import waits_of
+from replace_etcd.temporal.names import waits_of
 from tests.support.clients.terminal import a_worker_without_waits, until_polled, working
 from tests.support.scripted.interrupted import found, records
 from tests.support.waiting import until

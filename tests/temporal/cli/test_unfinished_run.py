@@ -4,10 +4,10 @@ import shlex
 
 import pytest
 
+from replace_etcd.diagnosis.survey.unfinished import remedy_to_finish
 from replace_etcd.kubernetes.objects import StatefulSet
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.request import ReplacementRequest
-from replace_etcd.survey.unfinished import remedy_to_finish
 from replace_etcd.temporal import replacements
 from tests.support.clients.terminal import working
 from tests.support.doubles.records import record
@@ -17,7 +17,7 @@ from tests.support.scripted.holds import asked
 pytestmark = pytest.mark.tier("ci")
 
 
-@carries_out("survey.unfinished.remedy_to_finish")
+@carries_out("diagnosis.survey.unfinished.remedy_to_finish")
 async def test_printed_command_shows_the_hold(client, terminal, script, user_cluster):
     script.fail("verify_replacement")
     async with working(client, script):

@@ -9,9 +9,8 @@ from temporalio.worker import Replayer, UnsandboxedWorkflowRunner, Worker
 
 from replace_etcd.audit.history_import import events_of
 from replace_etcd.temporal import service
-from replace_etcd.temporal.encryption import COMPRESSED, CannotDecrypt, Encryption, compress
-from replace_etcd.temporal.encryption_keys import SETTING
-from replace_etcd.temporal.task_queues import waits_of
+from replace_etcd.temporal.encryption import COMPRESSED, SETTING, CannotDecrypt, Encryption, compress
+from replace_etcd.temporal.names import waits_of
 from tests.support.scripted.script import Script
 from tests.support.temporal.encryption import line
 from workflows.replace_etcd_replica import ReplaceEtcdReplica

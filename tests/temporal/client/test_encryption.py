@@ -20,8 +20,16 @@ from replace_etcd.audit.history_import import InvalidHistory, events_of
 from replace_etcd.models import kinds
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.temporal import replacements, service
-from replace_etcd.temporal.encryption import KEY_ID, LARGEST_OVERHEAD, CannotDecrypt, Encryption, decrypt
-from replace_etcd.temporal.encryption_keys import SETTING, BadKeys, KeyFile
+from replace_etcd.temporal.encryption import (
+    KEY_ID,
+    LARGEST_OVERHEAD,
+    SETTING,
+    BadKeys,
+    CannotDecrypt,
+    Encryption,
+    KeyFile,
+    decrypt,
+)
 from tests.support.audit.audit_histories import exported_histories
 from tests.support.temporal.encryption import encrypting, line
 

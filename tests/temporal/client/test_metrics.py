@@ -15,9 +15,9 @@ from lab.temporal_server import TemporalServer
 from replace_etcd.models.errors import ReplacementError
 from replace_etcd.models.steps import MembersSeen
 from replace_etcd.models.survey import Health, Replacement, SurveyedEtcd, SurveyedMember, SurveyResult
-from replace_etcd.monitoring import collector
-from replace_etcd.monitoring.gauges import Gauge, Reading, serve_metrics
-from replace_etcd.monitoring.replacements import (
+from replace_etcd.shared_worker.monitoring import collector
+from replace_etcd.shared_worker.monitoring.gauges import Gauge, Reading, serve_metrics
+from replace_etcd.shared_worker.monitoring.replacements import (
     WAITING,
     WITHOUT_FAULT_TOLERANCE,
     ReplacementMetrics,

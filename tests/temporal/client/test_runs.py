@@ -10,10 +10,10 @@ from temporalio.client import Client, WorkflowFailureError, WorkflowHandle
 from temporalio.exceptions import CancelledError
 
 from lab.temporal_server import running_temporal
+from replace_etcd.diagnosis.observation.namespace import state_of_owner
 from replace_etcd.models.result import Outcome
-from replace_etcd.observation.namespace import state_of_owner
+from replace_etcd.runs.toolbox import TemporalIdentity, Toolbox
 from replace_etcd.settings import Settings
-from replace_etcd.steps.toolbox import TemporalIdentity, Toolbox
 from replace_etcd.temporal.runs import Chain
 from replace_etcd.temporal.service import TemporalRuns, cluster_id
 from tests.support.temporal.resets import FIRST_TASK, reset_to

@@ -15,7 +15,7 @@ from temporalio.worker import UnsandboxedWorkflowRunner
 
 from lab.control_plane.serving import LOOPBACK
 from lab.temporal_server import TemporalServer
-from replace_etcd.monitoring.traces import sending_traces
+from replace_etcd.shared_worker.monitoring.traces import sending_traces
 from tests.support.scripted.script import Script
 from tests.support.scripted_worker import running_script
 

@@ -15,7 +15,8 @@ from temporalio.service import RPCError
 import worker
 from lab.temporal_server import DYNAMIC_CONFIG, running_temporal
 from replace_etcd.settings import Settings
-from replace_etcd.temporal import replacements, requirements, service, upkeep
+from replace_etcd.shared_worker import upkeep
+from replace_etcd.temporal import replacements, requirements, service
 from tests.support.doubles.old_snapshots import OURS, Cluster, aged
 from tests.support.temporal.guarded_temporal import ONE_NAMESPACE_MAY_NOT, guarded
 from tests.support.temporal.servers import running

@@ -15,6 +15,7 @@ from replace_etcd.cli.render.audit import print_details
 from replace_etcd.cli.render.etcd_clusters import print_survey
 from replace_etcd.cli.render.progress import Narrator, ProgressView
 from replace_etcd.cli.render.replacements import print_ending, print_failed_replicas, print_steps
+from replace_etcd.diagnosis.survey.many_etcds import forecast_replacement
 from replace_etcd.models.commands import Kubectl, ours
 from replace_etcd.models.discovery import HostedEtcd
 from replace_etcd.models.errors import NoProgress, PreconditionFailed
@@ -27,8 +28,7 @@ from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.steps import LeftInPlace, PreflightResult, StepResult
 from replace_etcd.models.survey import Survey
 from replace_etcd.runs import web_ui
-from replace_etcd.steps.step import report_progress, step
-from replace_etcd.survey.conclusions import forecast_replacement
+from replace_etcd.runs.step import report_progress, step
 from replace_etcd.temporal import replacements
 from tests.support.scripted.holds import asked, guarded
 from tests.support.scripted.script import PLAN

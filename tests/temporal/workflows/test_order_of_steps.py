@@ -7,7 +7,7 @@ import pytest
 
 from replace_etcd.models.result import Outcome
 from replace_etcd.models.steps import GENERATION, PreflightResult
-from replace_etcd.temporal.task_queues import waits_of
+from replace_etcd.temporal.names import waits_of
 from tests.support.scripted.declared import COMPENSATIONS, WAITS
 from tests.support.scripted.order_of_steps import JOIN, MAKE_ROOM, RESTORE
 from tests.support.scripted.script import PLAN, TARGET

@@ -5,9 +5,8 @@ from replace_etcd.models.failure import Failure
 from replace_etcd.models.healer import Healer
 from replace_etcd.models.plan import Check
 from replace_etcd.models.recovery import Procedure
-from replace_etcd.models.recovery_steps import PlanConfirmed, QuorumReached
+from replace_etcd.models.recovery_steps import PlanConfirmed, QuorumReached, TemplateChanged
 from replace_etcd.models.repair import Repair
-from replace_etcd.models.repair_steps import TemplateChanged
 from replace_etcd.models.result import EtcdNow
 from replace_etcd.models.steps import PreflightResult, StepResult
 from tests.support.scripted.procedures import select

@@ -14,7 +14,7 @@ from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.steps import LeftInPlace, PreflightResult, StepResult
 from replace_etcd.recovery.restore.verdicts import why_no_leader
 from replace_etcd.runs.situations import RETRY, remedy_to_diagnose
-from replace_etcd.steps.step import step
+from replace_etcd.runs.step import step
 from tests.support.doubles.stateful_sets import stateful_set
 from tests.support.etcd.scripted_etcd import ScriptedEtcd
 from tests.support.scripted import scripted_recovery

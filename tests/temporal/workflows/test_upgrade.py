@@ -35,8 +35,13 @@ from replace_etcd.models.etcd_diagnosis import Cure, EtcdDiagnosis
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Check, Resume
 from replace_etcd.models.recovery import Procedure
-from replace_etcd.models.recovery_steps import TargetUpdated, Verified
-from replace_etcd.models.repair_steps import CompactionDone, Defragmented, TemplateChanged
+from replace_etcd.models.recovery_steps import (
+    CompactionDone,
+    Defragmented,
+    TargetUpdated,
+    TemplateChanged,
+    Verified,
+)
 from replace_etcd.models.request import Approval, SignedReason
 from replace_etcd.models.steps import Fence, PreflightResult, SnapshotTaken, SnapshotToCopy
 from replace_etcd.models.workflow_format import FORMAT

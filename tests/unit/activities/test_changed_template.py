@@ -6,7 +6,7 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from activities import recovery_departed, recovery_held_back, recovery_workloads
+from activities.recovery import departed, held_back, workloads
 from replace_etcd.kubernetes.cluster import CONFIG_MAP, POD
 from replace_etcd.membership import stop_guard
 from replace_etcd.membership.stop_rules import Stop
@@ -42,17 +42,17 @@ def input_of(target):
 @pytest.fixture
 def cluster(monkeypatch):
     change = AsyncMock(side_effect=FirstChange)
-    for module in (recovery_departed, recovery_held_back, recovery_workloads):
+    for module in (departed, held_back, workloads):
         monkeypatch.setattr(module, "fenced", lambda *_: nullcontext(FakeAttempt()))
-    monkeypatch.setattr(recovery_workloads, "until_safe_to_stop_all", AsyncMock())
-    monkeypatch.setattr(recovery_workloads, "until_none_may_serve_unseen", AsyncMock())
-    monkeypatch.setattr(recovery_workloads, "guarded_patch", change)
-    monkeypatch.setattr(recovery_held_back, "held_back_in", Mock())
-    monkeypatch.setattr(recovery_held_back, "publish_all_pods", change)
-    monkeypatch.setattr(recovery_held_back, "create_held_back_pods", change)
-    monkeypatch.setattr(recovery_departed, "with_few_attempts", nullcontext)
-    monkeypatch.setattr(recovery_departed, "ask_voters", AsyncMock(return_value=Mock()))
-    monkeypatch.setattr(recovery_departed.Learner, "own_pod", change)
+    monkeypatch.setattr(workloads, "until_safe_to_stop_all", AsyncMock())
+    monkeypatch.setattr(workloads, "until_none_may_serve_unseen", AsyncMock())
+    monkeypatch.setattr(workloads, "guarded_patch", change)
+    monkeypatch.setattr(held_back, "held_back_in", Mock())
+    monkeypatch.setattr(held_back, "publish_all_pods", change)
+    monkeypatch.setattr(held_back, "create_held_back_pods", change)
+    monkeypatch.setattr(departed, "with_few_attempts", nullcontext)
+    monkeypatch.setattr(departed, "ask_voters", AsyncMock(return_value=Mock()))
+    monkeypatch.setattr(departed.Learner, "own_pod", change)
     serving = serving_of({pod: set() for pod in PODS})
     monkeypatch.setattr(stop_guard, "read_serving", AsyncMock(return_value=serving))
     monkeypatch.setattr(stop_guard, "OBSTACLE_SECONDS", 0)
@@ -62,9 +62,9 @@ def cluster(monkeypatch):
 @pytest.mark.parametrize(
     ("activities", "name"),
     [
-        (recovery_workloads.RecoveryWorkloadActivities, "stop_members"),
-        (recovery_held_back.RecoveryHeldBackActivities, "start_held_back_pods"),
-        (recovery_departed.RecoveryLearnerActivities, "start_learner"),
+        (workloads.RecoveryWorkloadActivities, "stop_members"),
+        (held_back.RecoveryHeldBackActivities, "start_held_back_pods"),
+        (departed.RecoveryLearnerActivities, "start_learner"),
     ],
 )
 async def test_step_refuses_before_its_first_change(cluster, activities, name):
@@ -77,7 +77,7 @@ async def test_step_refuses_before_its_first_change(cluster, activities, name):
 
 
 async def test_each_held_back_pod_needs_the_planned_template(cluster):
-    steps, target = recovery_held_back.RecoveryHeldBackActivities(cluster.tools()), planned(cluster)
+    steps, target = held_back.RecoveryHeldBackActivities(cluster.tools()), planned(cluster)
     cluster.remove(POD, "etcd-2")
     with pytest.raises(FirstChange):
         await steps._create(FakeAttempt(), target, "etcd-2")

@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 from temporalio.testing import ActivityEnvironment
 
-from activities import discovery
-from activities.discovery import DiscoveryActivities
+from activities.inspections import etcd_clusters
+from activities.inspections.etcd_clusters import DiscoveryActivities
 from replace_etcd.kubernetes.objects import Object, StatefulSet
 from replace_etcd.models.discovery import DiscoveryRequest, DiscoveryResult
 from replace_etcd.models.errors import Forbidden
@@ -85,7 +85,7 @@ async def test_lists_the_stateful_sets_that_the_worker_may_read(
 
 
 async def test_list_is_truncated_to_fit_a_temporal_result(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(discovery, "MOST", 1)
+    monkeypatch.setattr(etcd_clusters, "MOST", 1)
     found = await discovered(may_list=(None,))
     assert len(found.etcds) == 1
     assert found.not_seen == ["1 more not listed: name a namespace with --user-cluster"]

@@ -3,7 +3,7 @@
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.remedy import Remedy
 from tests.support.etcd import scripted_etcd
-from tests.unit.survey.admin_cluster import AdminCluster
+from tests.unit.diagnosis.survey.admin_cluster import AdminCluster
 
 
 async def test_doctor_warns_of_each_open_run_of_another_format(monkeypatch):

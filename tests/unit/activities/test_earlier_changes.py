@@ -3,13 +3,13 @@
 import pytest
 from temporalio.testing import ActivityEnvironment
 
-from activities.etcd_members import EtcdMemberActivities
+from activities.replacement.etcd_members import EtcdMemberActivities
 from replace_etcd.etcd import removal
 from replace_etcd.kubernetes.cluster import Object
+from replace_etcd.kubernetes.record.config_map import new_record
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.steps import EarlierChanges, Fence, StepInput
 from replace_etcd.models.target import Survivor
-from replace_etcd.record.config_map import new_record
 from tests.support.etcd.scripted_etcd import ScriptedEtcd
 from tests.support.scripted.script import TARGET
 

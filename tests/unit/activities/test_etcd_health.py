@@ -9,16 +9,16 @@ from unittest import mock
 import pytest
 from temporalio.testing import ActivityEnvironment
 
-from activities import etcd_health as survey
-from activities.etcd_health import SurveyActivities
+from activities.inspections import etcd_clusters as survey
+from activities.inspections.etcd_clusters import SurveyActivities
+from replace_etcd.diagnosis.survey import many_etcds
 from replace_etcd.kubernetes.client.admin_cluster import Configuration, KubernetesCluster
 from replace_etcd.kubernetes.cluster import CLAIM, NODE, POD, VOLUME, CommandResult, Kind
 from replace_etcd.kubernetes.objects import Claim, Node, Object, PersistentVolume, Pod, StatefulSet
 from replace_etcd.models.errors import Forbidden, OutcomeUnknown, Unreachable
 from replace_etcd.models.survey import Health, Replacement, SurveyRequest, SurveyResult
+from replace_etcd.runs.toolbox import TemporalIdentity, Toolbox
 from replace_etcd.settings import Settings
-from replace_etcd.steps.toolbox import TemporalIdentity, Toolbox
-from replace_etcd.survey import many_etcds
 from tests.support.activity_harness import ScriptedRuns
 from tests.support.doubles.stateful_sets import FLAGS, KUBECEPTION, POD_NAME, stateful_set
 
@@ -171,7 +171,7 @@ async def test_ready_pods_beside_a_failed_member_do_not_prove_a_quorum(status, m
     async def pods_of(*_: Any) -> list[Object]:
         return [pod(0, "True"), pod(1, "True"), cluster.last]
 
-    monkeypatch.setattr("replace_etcd.observation.observe.pods_of", pods_of)
+    monkeypatch.setattr("replace_etcd.diagnosis.observation.observe.pods_of", pods_of)
     cluster = FakeAdminCluster(CommandResult("", "connection refused", 1))
     cluster.last["status"]["containerStatuses"][0] |= CRASHED
     cluster.ready_status = status

@@ -7,11 +7,11 @@ from types import SimpleNamespace
 import pytest
 from temporalio.testing import ActivityEnvironment
 
-from activities import runs
+from activities.engine import runs
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.reset import ResetExamined, ResetQuestion
+from replace_etcd.runs.toolbox import TemporalIdentity, Toolbox
 from replace_etcd.settings import Settings
-from replace_etcd.steps.toolbox import TemporalIdentity, Toolbox
 from tests.support.doubles.records import record
 from tests.support.scripted.script import TARGET
 

@@ -6,12 +6,12 @@ from unittest.mock import AsyncMock
 import pytest
 from temporalio.testing import ActivityEnvironment
 
-from activities.etcd_health import SurveyActivities
+from activities.inspections.etcd_clusters import SurveyActivities
+from replace_etcd.diagnosis.survey.all_etcds import NO_NODES, AllEtcds
 from replace_etcd.models.result import Outcome
 from replace_etcd.models.survey import SurveyRequest
+from replace_etcd.runs.toolbox import TemporalIdentity, Toolbox
 from replace_etcd.settings import Settings
-from replace_etcd.steps.toolbox import TemporalIdentity, Toolbox
-from replace_etcd.survey.all_etcds import NO_NODES, AllEtcds
 from tests.support.activity_harness import ScriptedRuns
 from tests.unit.wiring.cases.workflows import fleet
 from tests.unit.wiring.in_memory_temporal import Run, results
@@ -26,8 +26,10 @@ from tests.unit.wiring.runs import Case
     ],
 )
 def test_unread_namespace_is_no_success_but_less_evidence_is(found, outcome, monkeypatch):
-    monkeypatch.setattr("activities.etcd_health.examine_all", AsyncMock(return_value=found))
-    monkeypatch.setattr("activities.etcd_health.identify_for_plan", AsyncMock(return_value=None))
+    monkeypatch.setattr("activities.inspections.etcd_clusters.examine_all", AsyncMock(return_value=found))
+    monkeypatch.setattr(
+        "activities.inspections.etcd_clusters.identify_for_plan", AsyncMock(return_value=None)
+    )
     tools = Toolbox(None, Settings(), TemporalIdentity("temporal", "default"), ScriptedRuns())
     survey = asyncio.run(ActivityEnvironment().run(SurveyActivities(tools).survey_etcd, SurveyRequest()))
     survey = survey.model_copy(update={"etcds": fleet.surveyed("a").etcds})

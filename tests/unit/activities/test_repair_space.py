@@ -7,16 +7,16 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from activities import repair_space
+from activities.recovery import repair_space
 from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.kubernetes.cluster import POD, STATEFUL_SET, CommandResult
-from replace_etcd.membership import restart, stop_guard
+from replace_etcd.membership import stop_guard
 from replace_etcd.models.data_volume import ClaimedVolume, EmptyDir
 from replace_etcd.models.errors import NotYet, PreconditionFailed
+from replace_etcd.models.heartbeat import MEBIBYTE
 from replace_etcd.models.recovery import RecoveryMember, RecoveryRequest, RecoveryTarget
+from replace_etcd.models.recovery_steps import Defragmented
 from replace_etcd.models.repair import Edit, Repair, Space
-from replace_etcd.models.repair_steps import Defragmented
-from replace_etcd.models.transfer import MEBIBYTE
 from replace_etcd.recovery.repair.plan import advised_repair
 from replace_etcd.recovery.volumes.serving_disk import TIMED_WRITE, ServingDisk
 from tests.support.doubles.recheck import TARGET
@@ -107,8 +107,8 @@ async def test_member_that_stays_the_leader_is_blocked_only_briefly(etcd, in_use
 
 async def test_leadership_moves_before_a_stop_in_the_pod(etcd, monkeypatch):
     monkeypatch.setattr(stop_guard, "why_successors_cannot_start", AsyncMock(return_value=None))
-    monkeypatch.setattr(restart, "in_place", AsyncMock(is_stopped=AsyncMock(return_value=False)))
-    await restart.stop_in_pod(etcd.tools(), FakeAttempt(), target_of(), target_of().member(LEADER))
+    monkeypatch.setattr(stop_guard, "in_place", AsyncMock(is_stopped=AsyncMock(return_value=False)))
+    await stop_guard.stop_in_pod(etcd.tools(), FakeAttempt(), target_of(), target_of().member(LEADER))
     assert etcd.changes == ["move-leader"]
 
 

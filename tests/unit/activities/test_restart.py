@@ -7,12 +7,12 @@ from typing import Any
 import pytest
 from temporalio.testing import ActivityEnvironment
 
-from activities import restart
-from activities.restart import RestartActivities
+from activities.replacement import restart
+from activities.replacement.restart import RestartActivities
 from replace_etcd.etcd import survivors
 from replace_etcd.etcd.survivors import Survivors
 from replace_etcd.etcd.template import StatefulSetTemplate
-from replace_etcd.kubernetes.cluster import NODE, POD, CommandResult
+from replace_etcd.kubernetes.cluster import NODE, POD, CommandResult, now_of
 from replace_etcd.kubernetes.cluster import STATEFUL_SET as STATEFUL_SETS
 from replace_etcd.kubernetes.edits.cordon import HOLDER_PREFIX
 from replace_etcd.membership import stop_guard
@@ -28,8 +28,7 @@ from replace_etcd.models.errors import (
 )
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.steps import LeftInPlace
-from replace_etcd.observation.replica import now_of
-from replace_etcd.steps.step import step
+from replace_etcd.runs.step import step
 from tests.support.doubles.recheck import TARGET
 from tests.support.doubles.three_pods import STATEFUL_SET, FakeAdminCluster, FakeAttempt, pod
 from tests.support.etcd.scripted_etcd import NAMES

@@ -4,18 +4,18 @@ from dataclasses import replace
 
 import pytest
 
-from activities.verification import health_problems
+from activities.replacement.verification import health_problems
 from replace_etcd.etcd.etcdctl import MemberStatus
 from replace_etcd.etcd.health import ClusterHealth
 from replace_etcd.etcd.joining import successor_of
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Member
 from replace_etcd.models.target import Survivor
-from replace_etcd.preflight.facts import Placement, ReplacedMember
-from replace_etcd.preflight.procedure import NewMemberStart
-from replace_etcd.preflight.resume import resume_with_all_answering
-from replace_etcd.preflight.stateful_set import ExaminedObjects
-from replace_etcd.preflight.target import target_of
+from replace_etcd.replacement.preflight.facts import Placement, ReplacedMember
+from replace_etcd.replacement.preflight.procedure import NewMemberStart
+from replace_etcd.replacement.preflight.resume import resume_with_all_answering
+from replace_etcd.replacement.preflight.stateful_set import ExaminedObjects
+from replace_etcd.replacement.preflight.target import target_of
 from tests.support.doubles.planning import attempt_on, members_of, planning, resumed, resumed_with_silent
 from tests.support.doubles.records import record
 from tests.support.etcd.scripted_etcd import ScriptedEtcd

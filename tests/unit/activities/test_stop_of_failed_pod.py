@@ -16,8 +16,8 @@ from replace_etcd.kubernetes.cluster import CLAIM, CONFIG_MAP, NODE, POD, VOLUME
 from replace_etcd.kubernetes.edits.stopped_pod import FINALIZER
 from replace_etcd.kubernetes.pods import trial_pod
 from replace_etcd.kubernetes.pods.utility_pod import node_affinity
-from replace_etcd.kubernetes.pods.volume_contents import Files, VolumeContents
-from replace_etcd.membership import failed_pod_release, failed_pod_stop
+from replace_etcd.kubernetes.pods.wipe import Files, VolumeContents
+from replace_etcd.membership import failed_pod
 from replace_etcd.models import changed
 from replace_etcd.models.errors import NotYet, PreconditionFailed
 from replace_etcd.models.phase import Phase
@@ -100,8 +100,8 @@ def volume(monkeypatch):
     def has(found, inside=(), beside=()):
         moved, staying = (Files([(name, 1) for name in names], len(names)) for names in (inside, beside))
         listed = AsyncMock(return_value=VolumeContents(0, 0, None, 0, 0, moved, staying, Files()))
-        monkeypatch.setattr(failed_pod_stop, "list_volume", listed, raising=False)
-        monkeypatch.setattr(failed_pod_stop, "compare_with_survivors", AsyncMock(return_value=found))
+        monkeypatch.setattr(failed_pod, "list_volume", listed, raising=False)
+        monkeypatch.setattr(failed_pod, "compare_with_survivors", AsyncMock(return_value=found))
 
     return has
 
@@ -149,7 +149,7 @@ def test_no_hook_runs_on_a_large_database_whose_survivors_differ(volume, monkeyp
         return DataCompared(difference="key /a differs")
 
     volume(PROVED)
-    monkeypatch.setattr(failed_pod_stop, "compare_pods", compare_pods)
+    monkeypatch.setattr(failed_pod, "compare_pods", compare_pods)
     world = run("hold_failed_pod", Phase.DRAINING, in_place, hook(REMOVING), target(database_bytes=2**30))
     assert ("key /a differs" in str(world.error), is_stopped(world)) == (True, False)
 
@@ -246,7 +246,7 @@ def test_volume_that_is_left_is_read_on_its_own_node(volume, monkeypatch):
         readers.append(pod)
         return PROVED
 
-    monkeypatch.setattr(failed_pod_stop, "compare_with_survivors", compare)
+    monkeypatch.setattr(failed_pod, "compare_with_survivors", compare)
     run("watch_failed_member", Phase.DRAINING, MOVES, hook(REMOVING))
     (reader,) = readers
     assert reader.claim_names
@@ -268,7 +268,7 @@ SILENT = answers({"Survivors.members_by_any": NotYet("no quorum")})
 
 def members_answer(monkeypatch, statuses, following=()):
     serving = Serving(ClusterHealth(statuses), {pod: statuses[pod] for pod in following}, [])
-    monkeypatch.setattr(failed_pod_release, "read_serving", AsyncMock(return_value=serving), raising=False)
+    monkeypatch.setattr(failed_pod, "read_serving", AsyncMock(return_value=serving), raising=False)
 
 
 @pytest.mark.parametrize(

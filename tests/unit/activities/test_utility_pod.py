@@ -14,7 +14,8 @@ import pytest
 from temporalio.exceptions import ApplicationError, TimeoutError
 from temporalio.testing import ActivityEnvironment
 
-from activities import utility_pod as steps
+from activities.replacement import utility_pod as steps
+from replace_etcd.diagnosis.observation.files import FURTHER_TOOLS
 from replace_etcd.kubernetes.objects import Container, Node, Pod, PodSecurityContext
 from replace_etcd.kubernetes.pods.lifecycle import obstacle_of
 from replace_etcd.kubernetes.pods.utility_image import security_contexts
@@ -24,10 +25,9 @@ from replace_etcd.models.errors import NotYet
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Verdict
 from replace_etcd.models.steps import Fence, StepInput
-from replace_etcd.observation.files import FURTHER_TOOLS
-from replace_etcd.preflight.facts import Manifest, ReplicaNode
-from replace_etcd.preflight.own_pods import check_image_on_node
-from replace_etcd.preflight.stateful_set import PodNeeds
+from replace_etcd.replacement.preflight.facts import Manifest, ReplicaNode
+from replace_etcd.replacement.preflight.own_pods import check_image_on_node
+from replace_etcd.replacement.preflight.stateful_set import PodNeeds
 from replace_etcd.settings import PUBLIC_UTILITY_IMAGE, Settings
 from tests.support.doubles.ready_pods import Cluster
 from tests.support.doubles.stateful_sets import stateful_set

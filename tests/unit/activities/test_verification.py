@@ -5,10 +5,10 @@ from collections.abc import Callable
 
 import pytest
 
-from activities.verification import health_problems, must_have_data_of_survivors
+from activities.replacement.verification import health_problems, must_have_data_of_survivors
 from replace_etcd.etcd import keyspace
 from replace_etcd.etcd.client import EtcdClient
-from replace_etcd.etcd.command_results import answer_of
+from replace_etcd.etcd.etcdctl import answer_of
 from replace_etcd.etcd.health import ClusterHealth, read_health
 from replace_etcd.etcd.survivors import Survivors
 from replace_etcd.models.errors import (

@@ -8,12 +8,14 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 from temporalio.testing import ActivityEnvironment
 
-from activities import in_place, recovery_departed, restart, verification
+from activities.recovery import departed
+from activities.replacement import in_place, restart, verification
 from replace_etcd.diagnosis import waiting
 from replace_etcd.etcd import progress
 from replace_etcd.etcd.joining import NewMember, serving_members, wait_for_image
 from replace_etcd.etcd.learner import Learner
 from replace_etcd.etcd.progress import Progress, wait_until
+from replace_etcd.etcd.snapshot.on_worker import host
 from replace_etcd.etcd.survivors import Survivors
 from replace_etcd.kubernetes.cluster import CONFIG_MAP, NODE, POD, STATEFUL_SET
 from replace_etcd.kubernetes.objects import ConfigMap, Node
@@ -23,8 +25,7 @@ from replace_etcd.models.errors import CannotStart, NoProgress, NotYet
 from replace_etcd.models.result import Snapshot
 from replace_etcd.models.steps import StepResult
 from replace_etcd.models.target import Survivor
-from replace_etcd.snapshot.on_worker import host
-from replace_etcd.steps.step import step
+from replace_etcd.runs.step import step
 from tests.support.doubles.stateful_sets import stateful_set
 from tests.support.doubles.three_pods import FakeAdminCluster, FakeAttempt, pod
 from tests.support.etcd.scripted_etcd import NAMES
@@ -98,7 +99,7 @@ def etcd(monkeypatch):
     for name in ("DIAGNOSIS_SECONDS", "LOOK_SECONDS", "DOWN_SECONDS"):
         monkeypatch.setattr(waiting, name, 0)
     monkeypatch.setattr(progress, "pause_after", lambda _: 0)
-    for module in (in_place, restart, verification, recovery_departed):
+    for module in (in_place, restart, verification, departed):
         monkeypatch.setattr(module, "fenced", lambda *_, **__: nullcontext(FakeAttempt()))
     monkeypatch.setattr(restart, "watchdog_of_edit", lambda *_, **__: nullcontext())
     monkeypatch.setattr(restart, "release_node", AsyncMock())
@@ -331,7 +332,7 @@ async def test_addition_by_a_recovery_is_verified_without_a_member_that_is_down(
     names = {"stateful_set": TARGET.stateful_set, "stateful_set_uid": TARGET.stateful_set_uid}
     etcd.target = target_with().model_copy(update=fields | names)
     etcd.stop(FIRST)
-    verified = await run(recovery_departed.RecoveryLearnerActivities(etcd.tools()).verify_added_members, etcd)
+    verified = await run(departed.RecoveryLearnerActivities(etcd.tools()).verify_added_members, etcd)
     assert verified.etcd.failure.cause.startswith(FIRST)
     assert "etcd:next" in await waiting.EtcdWatch(etcd.tools(), etcd.target).describe("waiting")
 

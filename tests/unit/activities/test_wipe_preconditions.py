@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from activities.data_directory import DataDirectoryActivities
+from activities.replacement.data_directory import DataDirectoryActivities
 from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.models.errors import PreconditionFailed, UtilityPodGone, VolumeTaken
 from replace_etcd.models.phase import Phase

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from temporalio.testing import ActivityEnvironment
 
-from activities.audit_log import AuditActivities
+from activities.engine.audit_log import AuditActivities
 from replace_etcd.audit.completion import complete_audit
 from replace_etcd.audit.keeper import AuditKeeper
 from replace_etcd.audit.log import AuditLog
@@ -18,7 +18,7 @@ from replace_etcd.audit.views import ReplacementView
 from replace_etcd.models.audit import AuditEvent, EventKind
 from replace_etcd.models.result import Outcome
 from replace_etcd.models.steps import AuditInput
-from replace_etcd.steps.toolbox import Toolbox
+from replace_etcd.runs.toolbox import Toolbox
 from replace_etcd.temporal.runs import UnrecordedEnd
 from tests.support.activity_harness import IDENTITY, SETTINGS, ScriptedRuns
 from tests.support.audit.audit_store import Run

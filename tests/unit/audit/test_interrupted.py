@@ -11,7 +11,7 @@ from temporalio.client import WorkflowHistory
 from temporalio.testing import ActivityEnvironment
 from typer.testing import CliRunner
 
-from activities.audit_log import AuditActivities
+from activities.engine.audit_log import AuditActivities
 from replace_etcd.audit.completion import complete_audit
 from replace_etcd.audit.effects.changes import changes_in
 from replace_etcd.audit.history_import import events_of
@@ -28,7 +28,7 @@ from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Resume
 from replace_etcd.models.result import Outcome
 from replace_etcd.models.steps import AuditInput
-from replace_etcd.steps.toolbox import Toolbox
+from replace_etcd.runs.toolbox import Toolbox
 from replace_etcd.temporal.encryption import Encryption, decrypt
 from replace_etcd.temporal.runs import UnrecordedEnd
 from tests.support.activity_harness import IDENTITY, SETTINGS, ScriptedRuns

@@ -13,13 +13,13 @@ from aiohttp import web
 from temporalio.exceptions import ApplicationError
 from temporalio.testing import ActivityEnvironment
 
-from activities.notifications import NotificationActivities
+from activities.engine.notifications import NotificationActivities
 from replace_etcd.audit.receivers import SEVERITIES, Receivers, pagerduty
 from replace_etcd.models.notice import DrillEvent, Notice, WaitReason
 from replace_etcd.models.result import Outcome
 from replace_etcd.models.steps import NoticeInput
+from replace_etcd.runs.toolbox import TemporalIdentity, Toolbox
 from replace_etcd.settings import Settings
-from replace_etcd.steps.toolbox import TemporalIdentity, Toolbox
 from tests.support.network.addresses import refused_address
 
 SECRET = "s3cret"

@@ -9,7 +9,7 @@ from types import SimpleNamespace
 import pytest
 from temporalio.testing import ActivityEnvironment
 
-from activities.audit_log import AuditActivities
+from activities.engine.audit_log import AuditActivities
 from replace_etcd.audit.spreadsheet import as_text, write_csv
 from replace_etcd.audit.store import AuditStore
 from replace_etcd.audit.views import Filters, view_of

@@ -10,7 +10,7 @@ import pytest
 from packaging.version import Version
 
 from replace_etcd.audit import schema
-from replace_etcd.audit.effects import recovery, repair, replacement
+from replace_etcd.audit.effects import recovery, replacement
 from replace_etcd.audit.page import replacement_page
 from replace_etcd.audit.spreadsheet import LONGEST_CELL
 from replace_etcd.audit.store import AuditStore
@@ -131,7 +131,7 @@ def test_every_step_that_changes_an_object_of_the_user_has_an_effect():
             "delete_removal_markers",
         ),
     }
-    source = "".join(map(inspect.getsource, (replacement, recovery, repair)))
+    source = "".join(map(inspect.getsource, (replacement, recovery, recovery)))
     missing = {
         name for name in STEP_WORDS if f'"{name}"' not in source and not re.search(without_effect, name)
     }

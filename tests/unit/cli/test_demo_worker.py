@@ -9,7 +9,7 @@ import pytest
 from lab.demo.system import worker_process
 from lab.demo.team_worker import with_accepted_release
 from replace_etcd.models.plan import Check
-from replace_etcd.preflight.survivors import warn_of_etcd_version
+from replace_etcd.replacement.preflight.survivors import warn_of_etcd_version
 from tests.support.scripted.script import PLAN
 
 

@@ -10,8 +10,7 @@ import pytest
 from typer.testing import CliRunner
 
 from lab.binaries import control_plane_folder
-from replace_etcd.cli.app import app, kubectl_app
-from replace_etcd.cli.kubectl_completion import COMPLETER, PLUGIN
+from replace_etcd.cli.app import COMPLETER, PLUGIN, app, kubectl_app
 
 SCRIPTS = Path(sys.executable).parent
 

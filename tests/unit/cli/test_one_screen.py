@@ -25,9 +25,9 @@ from replace_etcd.models.plan import NOTHING_TO_REPLACE, TAKE_SNAPSHOT, Check, D
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.result import Outcome, Progress, ReplacementResult, Snapshot, Step
 from replace_etcd.models.situation import Situation
-from replace_etcd.preflight.actions import with_new_volume
-from replace_etcd.preflight.facts import Manifest
-from replace_etcd.preflight.procedures.in_place import PlannedInPlace
+from replace_etcd.replacement.preflight.actions import with_new_volume
+from replace_etcd.replacement.preflight.facts import Manifest
+from replace_etcd.replacement.preflight.procedures.in_place import PlannedInPlace
 from replace_etcd.runs.situations import ANOTHER_PROBLEM, after
 from replace_etcd.runs.web_ui import refusal
 from replace_etcd.temporal.replacements import AttemptStatus, Ending

@@ -15,9 +15,9 @@ import worker
 from replace_etcd.api import tokens
 from replace_etcd.cli import invocation
 from replace_etcd.cli.app import app
-from replace_etcd.monitoring import collector
 from replace_etcd.runtime import logs
 from replace_etcd.settings import Settings
+from replace_etcd.shared_worker.monitoring import collector
 from tests.support.network.addresses import refused_address
 from tests.support.waiting import until
 

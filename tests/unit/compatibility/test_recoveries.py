@@ -11,6 +11,7 @@ from typer.testing import CliRunner
 
 from replace_etcd.cli import app
 from replace_etcd.diagnosis.changes.owners import remedies_to_resume
+from replace_etcd.diagnosis.unfinished_recovery import unfinished_recovery
 from replace_etcd.kubernetes import argo_cd
 from replace_etcd.kubernetes.cluster import CommandResult
 from replace_etcd.kubernetes.edits.halted_rollout import is_halted, suspended_in
@@ -19,12 +20,11 @@ from replace_etcd.kubernetes.pods.utility_pod import DATA
 from replace_etcd.kubernetes.shapes.template_edits import applied
 from replace_etcd.models.plan import Plan
 from replace_etcd.models.record import RECORD
-from replace_etcd.record.unfinished_recovery import unfinished_recovery
 from replace_etcd.recovery.planned_template import is_as_planned
 from replace_etcd.recovery.volumes.volume import MemberVolume
 from replace_etcd.settings import Settings
 from replace_etcd.stored import read, record_from
-from replace_etcd.stored.recoveries import with_certain_revision
+from replace_etcd.stored.shapes import with_certain_revision
 from tests.support.gitops.argo_cd import OWN, PARENT, POLICY
 from tests.support.releases.kept import histories_of, releases_with, result_of, stored_by
 from tests.support.releases.names import changes, without_unread_fields

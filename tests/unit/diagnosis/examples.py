@@ -5,14 +5,13 @@ from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 
 from replace_etcd.diagnosis.judge import diagnose
-from replace_etcd.etcd.command_results import CommandOutcome
-from replace_etcd.etcd.etcdctl import MemberStatus
+from replace_etcd.diagnosis.observation.value import Compared, Logs, MajorityView, MemberEvidence, Observation
+from replace_etcd.etcd.etcdctl import CommandOutcome, MemberStatus
 from replace_etcd.etcd.histories import Comparison, Relation
 from replace_etcd.kubernetes.objects import Event, Pod, StatefulSet
 from replace_etcd.models.errors import CommandFailed, NotStarted
-from replace_etcd.models.hashes import HashKv
+from replace_etcd.models.large_database import HashKv
 from replace_etcd.models.plan import Member
-from replace_etcd.observation.value import Compared, Logs, MajorityView, MemberEvidence, Observation
 
 NOW = datetime(2026, 1, 1, 3, tzinfo=UTC)
 NAMES = [f"etcd-{ordinal}" for ordinal in range(3)]

@@ -6,12 +6,12 @@ from dataclasses import replace
 from datetime import timedelta
 
 from replace_etcd.diagnosis.next_action import assess
+from replace_etcd.diagnosis.observation.value import Logs, MajorityView, MemberEvidence, of_objects
 from replace_etcd.etcd.etcdctl import Alarm
 from replace_etcd.kubernetes.objects import Claim, ControllerRevision, Service, StatefulSet
 from replace_etcd.kubernetes.shapes.config_maps import ConfigMaps
-from replace_etcd.models.hashes import HashKv
+from replace_etcd.models.large_database import HashKv
 from replace_etcd.models.recovery import RecoveryRequest
-from replace_etcd.observation.value import Logs, MajorityView, MemberEvidence, of_objects
 from replace_etcd.recovery.repair.plan import advised_repair
 from tests.unit.diagnosis import examples as ex
 from tests.unit.diagnosis.observations import ACCESS

@@ -3,15 +3,20 @@
 from copy import deepcopy
 from dataclasses import replace
 
-from replace_etcd.etcd.command_results import CommandOutcome
-from replace_etcd.etcd.etcdctl import NOBODY, Alarm, MemberStatus
+from replace_etcd.diagnosis.observation.value import (
+    Logs,
+    MajorityView,
+    MemberEvidence,
+    NodeEvidence,
+    of_objects,
+)
+from replace_etcd.etcd.etcdctl import NOBODY, Alarm, CommandOutcome, MemberStatus
 from replace_etcd.etcd.histories import Relation
 from replace_etcd.kubernetes.objects import Claim
 from replace_etcd.kubernetes.shapes.config_maps import ConfigMaps
-from replace_etcd.models.hashes import HashKv
+from replace_etcd.models.large_database import HashKv
 from replace_etcd.models.plan import Member
 from replace_etcd.models.target import EtcdctlAccess
-from replace_etcd.observation.value import Logs, MajorityView, MemberEvidence, NodeEvidence, of_objects
 from tests.unit.diagnosis import examples as ex
 
 ACCESS = EtcdctlAccess(endpoint="http://127.0.0.1:2379", cacert="", cert="", key="")

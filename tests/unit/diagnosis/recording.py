@@ -23,10 +23,10 @@ from typing import get_args, get_origin, get_type_hints
 
 from pydantic import BaseModel
 
+from replace_etcd.diagnosis.survey.direct import survey_directly
 from replace_etcd.kubernetes.objects.view import View
-from replace_etcd.preflight.template import describe
+from replace_etcd.replacement.preflight.template import describe
 from replace_etcd.settings import Settings
-from replace_etcd.survey.direct import survey_directly
 
 FOLDER = Path(__file__).parent / "incidents"
 SUFFIX = ".json.xz"

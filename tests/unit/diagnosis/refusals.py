@@ -5,13 +5,13 @@ import asyncio
 from replace_etcd.etcd.keyspace import comparison_of
 from replace_etcd.models.plan import Verdict, any_refusal
 from replace_etcd.models.request import ReplacementRequest
-from replace_etcd.preflight.attempt import PreflightAttempt
-from replace_etcd.preflight.cause import check_cause
-from replace_etcd.preflight.facts import Manifest, Unfinished, Unidentified
-from replace_etcd.preflight.members import judge_members
-from replace_etcd.preflight.procedures.in_place import PlannedInPlace
-from replace_etcd.preflight.procedures.runbook import PlannedRunbook
-from replace_etcd.preflight.survivors import check_alarms, check_data, check_statuses_and_quorum
+from replace_etcd.replacement.preflight.attempt import PreflightAttempt
+from replace_etcd.replacement.preflight.cause import check_cause
+from replace_etcd.replacement.preflight.facts import Manifest, Unfinished, Unidentified
+from replace_etcd.replacement.preflight.members import judge_members
+from replace_etcd.replacement.preflight.procedures.in_place import PlannedInPlace
+from replace_etcd.replacement.preflight.procedures.runbook import PlannedRunbook
+from replace_etcd.replacement.preflight.survivors import check_alarms, check_data, check_statuses_and_quorum
 from tests.support.etcd.scripted_etcd import ScriptedEtcd
 
 TOOLS = ScriptedEtcd().tools()

@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from replace_etcd.diagnosis.evidence.empty_dir import why_to_decide
+from replace_etcd.diagnosis.evidence.pod_deletion import why_to_decide
 from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.models.data_volume import EmptyDir

@@ -8,12 +8,12 @@ import pytest
 from replace_etcd.diagnosis.advice.combined import remedy_for_healthy_etcd
 from replace_etcd.diagnosis.causes.table import incident_of
 from replace_etcd.diagnosis.next_action import assess
+from replace_etcd.diagnosis.observation.value import MajorityView
 from replace_etcd.diagnosis.recovery_checks import check_start_of_learners
 from replace_etcd.kubernetes.edits.halted_rollout import FORMER
 from replace_etcd.models.plan import any_refusal
 from replace_etcd.models.procedures import Runbook
 from replace_etcd.models.recovery import RecoveryRequest
-from replace_etcd.observation.value import MajorityView
 from replace_etcd.recovery.need import check_next_action
 from tests.unit.diagnosis import examples as ex
 from tests.unit.diagnosis.installed import CONTAINER, HOOK, RECOVER, Installed, crashes, full, serves

@@ -10,14 +10,13 @@ import pytest
 from replace_etcd.diagnosis.causes.table import incident_of
 from replace_etcd.diagnosis.evidence.member_state import Unknown, states_in
 from replace_etcd.diagnosis.next_action import assess
-from replace_etcd.etcd.command_results import PASSWORD_REJECTED, CommandOutcome
-from replace_etcd.etcd.etcdctl import NOBODY
+from replace_etcd.diagnosis.observation import peers
+from replace_etcd.diagnosis.observation.replica import with_events
+from replace_etcd.diagnosis.observation.value import Logs, MemberEvidence, NodeEvidence, PeerTrial, Reach
+from replace_etcd.diagnosis.survey.ticket import evidence_for_ticket
+from replace_etcd.etcd.etcdctl import NOBODY, PASSWORD_REJECTED, CommandOutcome
 from replace_etcd.kubernetes.objects import Claim, Event, PersistentVolume, StorageClass
 from replace_etcd.models.errors import CommandFailed
-from replace_etcd.observation import peers
-from replace_etcd.observation.replica import with_events
-from replace_etcd.observation.value import Logs, MemberEvidence, NodeEvidence, PeerTrial, Reach
-from replace_etcd.survey.ticket import evidence_for_ticket
 from tests.unit.diagnosis import examples as ex
 from tests.unit.diagnosis.installed import (
     CONTAINER,

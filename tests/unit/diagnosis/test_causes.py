@@ -9,10 +9,10 @@ from replace_etcd.diagnosis.causes import table
 from replace_etcd.diagnosis.evidence.case import Case
 from replace_etcd.diagnosis.evidence.etcd_messages import LoggedCause
 from replace_etcd.diagnosis.next_action import assess
+from replace_etcd.diagnosis.observation.value import FailedRead, Logs, NodeEvidence, PeerTrial, Reach
 from replace_etcd.kubernetes.objects import Claim, StorageClass
 from replace_etcd.models.errors import Forbidden
 from replace_etcd.models.etcd_diagnosis import ActionKind, Cause
-from replace_etcd.observation.value import FailedRead, Logs, NodeEvidence, PeerTrial, Reach
 from tests.unit.diagnosis import examples as ex
 from tests.unit.diagnosis.installed import KILLED, Installed, crashes, peer_added, serves, unreachable, waits
 

@@ -10,6 +10,7 @@ from replace_etcd.diagnosis.advice.combined import remedy_for_healthy_etcd
 from replace_etcd.diagnosis.causes.table import incident_of
 from replace_etcd.diagnosis.changes.owners import what_to_commit
 from replace_etcd.diagnosis.next_action import assess
+from replace_etcd.diagnosis.observation.value import Logs, MajorityView, NodeEvidence
 from replace_etcd.diagnosis.repair.alarms import killed_for_alarm
 from replace_etcd.diagnosis.repair.decision import for_the_owner, repair_of
 from replace_etcd.etcd.client_pod import TrialClient
@@ -17,10 +18,9 @@ from replace_etcd.etcd.etcdctl import Alarm
 from replace_etcd.kubernetes.edits.halted_rollout import FORMER, SUSPENDED, resuming
 from replace_etcd.kubernetes.objects import ConfigMap, Container
 from replace_etcd.kubernetes.shapes.template_edits import applied, diff_of
-from replace_etcd.models.hashes import DataComparison, HashKv
+from replace_etcd.models.large_database import DataComparison, HashKv
 from replace_etcd.models.recovery import RecoveryRequest
 from replace_etcd.models.repair import Edit, Repair, Space
-from replace_etcd.observation.value import Logs, MajorityView, NodeEvidence
 from replace_etcd.recovery.repair.plan import advised_repair
 from tests.unit.diagnosis import examples as ex
 from tests.unit.diagnosis.installed import (

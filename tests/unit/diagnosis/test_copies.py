@@ -8,13 +8,13 @@ from unittest.mock import AsyncMock
 import pytest
 
 from replace_etcd.diagnosis.next_action import assess
+from replace_etcd.diagnosis.observation.originals import with_originals
+from replace_etcd.diagnosis.observation.value import MajorityView
 from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.models.errors import CommandFailed, Forbidden
 from replace_etcd.models.etcd_diagnosis import Cure, RootCause
 from replace_etcd.models.plan import Member
 from replace_etcd.models.recovery import RecoveryRequest
-from replace_etcd.observation.originals import with_originals
-from replace_etcd.observation.value import MajorityView
 from replace_etcd.recovery.members.plan import may_add_members
 from replace_etcd.recovery.need import check_next_action
 from tests.support.remedies.form import faults_of

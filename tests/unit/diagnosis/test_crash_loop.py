@@ -7,11 +7,11 @@ import pytest
 
 from replace_etcd.diagnosis.evidence.case import Case
 from replace_etcd.diagnosis.next_action import assess
+from replace_etcd.diagnosis.observation.observe import WaitLimits, observe, read_objects
+from replace_etcd.diagnosis.observation.value import Logs
 from replace_etcd.kubernetes.cluster import CommandResult
 from replace_etcd.models.errors import ConnectionLost
 from replace_etcd.models.etcd_diagnosis import Cure
-from replace_etcd.observation.observe import WaitLimits, observe, read_objects
-from replace_etcd.observation.value import Logs
 from tests.support.etcd.etcd_checks import deploy
 from tests.support.etcd.scripted_etcd import NAMES, ScriptedEtcd
 from tests.unit.diagnosis.examples import (

@@ -6,13 +6,13 @@ from types import SimpleNamespace
 import pytest
 
 from replace_etcd.diagnosis.next_action import assess
+from replace_etcd.diagnosis.observation.value import MajorityView
 from replace_etcd.diagnosis.repair.defragmentation import danger_to, frees_little, is_only_cure
 from replace_etcd.etcd.etcdctl import Alarm
 from replace_etcd.kubernetes.objects import Container
+from replace_etcd.models.heartbeat import MEBIBYTE
 from replace_etcd.models.recovery import RecoveryRequest
 from replace_etcd.models.repair import Repair, Space
-from replace_etcd.models.transfer import MEBIBYTE
-from replace_etcd.observation.value import MajorityView
 from replace_etcd.recovery.need import check_next_action
 from replace_etcd.recovery.repair.plan import of_repair
 from tests.unit.diagnosis import examples as ex

@@ -5,8 +5,8 @@ from datetime import timedelta
 
 import pytest
 
+from replace_etcd.diagnosis.observation.value import Logs
 from replace_etcd.models.etcd_diagnosis import Cure
-from replace_etcd.observation.value import Logs
 from tests.unit.diagnosis.examples import NOW, answering, diagnosed, line, pod, running
 
 SLOW = line("warn", "slow fdatasync", caller="wal/wal.go:805")

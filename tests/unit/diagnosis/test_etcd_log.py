@@ -8,7 +8,7 @@ from lab.binaries import distributed_etcd_folder, etcd_assets
 from replace_etcd.diagnosis.evidence import etcd_messages as messages
 from replace_etcd.diagnosis.evidence.etcd_log import LogFinding, is_etcd_log, last_error, last_lines, read_log
 from replace_etcd.diagnosis.evidence.etcd_messages import CURED_BY_REPLACEMENT, LoggedCause
-from replace_etcd.observation.replica import TAIL_LINES
+from replace_etcd.diagnosis.observation.replica import TAIL_LINES
 from tests.unit.diagnosis.real_logs import LOGS, RELEASES
 
 # The expected problem by prefix of the scenario's name. The longest prefix wins.

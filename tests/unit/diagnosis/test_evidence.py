@@ -9,15 +9,15 @@ import pytest
 from replace_etcd.diagnosis.causes.table import incident_of
 from replace_etcd.diagnosis.evidence.etcd_log import has_failed_for_alarm, unfinished_defragmentation
 from replace_etcd.diagnosis.next_action import assess
+from replace_etcd.diagnosis.observation import container
+from replace_etcd.diagnosis.observation.container import with_container_files
+from replace_etcd.diagnosis.observation.peers import reach_of
+from replace_etcd.diagnosis.observation.value import MajorityView, PeerTrial, Reach
 from replace_etcd.kubernetes.cluster import CommandResult
 from replace_etcd.kubernetes.objects import PersistentVolume
-from replace_etcd.kubernetes.placement.storage import KEPT_FOR
+from replace_etcd.kubernetes.placement.binding import KEPT_FOR
 from replace_etcd.models.etcd_diagnosis import ActionKind, ClusterCause
 from replace_etcd.models.plan import Member
-from replace_etcd.observation import container
-from replace_etcd.observation.container import with_container_files
-from replace_etcd.observation.peers import reach_of
-from replace_etcd.observation.value import MajorityView, PeerTrial, Reach
 from tests.unit.diagnosis import examples as ex
 from tests.unit.diagnosis import recording
 from tests.unit.diagnosis.installed import Installed, crashes, serves, unreachable, waits

@@ -5,13 +5,13 @@ from dataclasses import replace
 import pytest
 
 from replace_etcd.diagnosis.next_action import assess
-from replace_etcd.etcd.command_results import CommandOutcome
-from replace_etcd.etcd.sample.differences import of_revisions
+from replace_etcd.diagnosis.survey.many_etcds import _trusting_readiness
+from replace_etcd.etcd.etcdctl import CommandOutcome
+from replace_etcd.etcd.sample import of_revisions
 from replace_etcd.models.errors import CommandFailed
 from replace_etcd.models.etcd_diagnosis import ActionKind, Cause
-from replace_etcd.models.hashes import DataComparison
+from replace_etcd.models.large_database import DataComparison
 from replace_etcd.models.result import EtcdNow
-from replace_etcd.survey.many_etcds import _trusting_readiness
 from tests.unit.diagnosis import examples as ex
 from tests.unit.diagnosis.installed import Installed, crashes
 from tests.unit.diagnosis.observations import observation

@@ -13,8 +13,8 @@ from replace_etcd.diagnosis.causes import table
 from replace_etcd.diagnosis.causes.etcd_entry import EtcdEntry
 from replace_etcd.diagnosis.evidence.case import LOOPING_RESTARTS, NOT_STARTED
 from replace_etcd.diagnosis.next_action import assess
+from replace_etcd.diagnosis.observation.value import Logs
 from replace_etcd.models.etcd_diagnosis import Cure
-from replace_etcd.observation.value import Logs
 from tests.support.remedies.form import faults_of
 from tests.unit.diagnosis import recording
 

@@ -15,13 +15,13 @@ from replace_etcd.diagnosis.evidence.etcd_log import read_log
 from replace_etcd.diagnosis.evidence.etcd_messages import CURED_BY_REPLACEMENT
 from replace_etcd.diagnosis.evidence.pod import IMAGE_REASONS, Finding
 from replace_etcd.diagnosis.judge import diagnose_member
+from replace_etcd.diagnosis.observation.replica import STOPPED, UNKNOWN_DIGEST
+from replace_etcd.diagnosis.observation.value import Logs, NodeEvidence
 from replace_etcd.diagnosis.waiting import LASTING_SECONDS, needs_a_person
 from replace_etcd.etcd.etcdctl import Alarm
 from replace_etcd.etcd.histories import Relation
 from replace_etcd.kubernetes.objects import Claim
 from replace_etcd.models.etcd_diagnosis import Cause, Cure
-from replace_etcd.observation.replica import STOPPED, UNKNOWN_DIGEST
-from replace_etcd.observation.value import Logs, NodeEvidence
 from tests.unit.diagnosis.examples import (
     BACK_OFF,
     DAMAGED,

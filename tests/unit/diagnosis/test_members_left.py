@@ -5,8 +5,8 @@ from dataclasses import replace
 import pytest
 
 from replace_etcd.diagnosis.judge import diagnose
+from replace_etcd.diagnosis.observation.value import MajorityView, Observation
 from replace_etcd.models.etcd_diagnosis import ClusterCause, Cure
-from replace_etcd.observation.value import MajorityView, Observation
 from tests.unit.diagnosis.examples import DAMAGED, LISTED, NOW, STATEFUL_SET, answering, crashed, diagnosed
 
 DOWN = (crashed(DAMAGED, ordinal=1), crashed(DAMAGED, ordinal=2))

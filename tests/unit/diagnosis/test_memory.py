@@ -12,6 +12,7 @@ from replace_etcd.diagnosis.changes.memory import BY_AUTOSCALER, shortfall_of
 from replace_etcd.diagnosis.changes.untried import remedy_to_undo
 from replace_etcd.diagnosis.evidence.pending_changes import edited_template
 from replace_etcd.diagnosis.next_action import assess
+from replace_etcd.diagnosis.observation.value import MajorityView
 from replace_etcd.diagnosis.repair.decision import why_not_repaired
 from replace_etcd.kubernetes.edits.halted_rollout import FORMER
 from replace_etcd.kubernetes.objects import Pod
@@ -21,8 +22,7 @@ from replace_etcd.models.errors import Forbidden
 from replace_etcd.models.procedures import InPlace, Runbook
 from replace_etcd.models.recovery import Addition, Procedure
 from replace_etcd.models.repair import Repair
-from replace_etcd.observation.value import MajorityView
-from replace_etcd.recovery.repair.memory import with_limit_that_fits
+from replace_etcd.recovery.repair.trials import with_limit_that_fits
 from tests.support.remedies.form import faults_of
 from tests.unit.diagnosis import examples as ex
 from tests.unit.diagnosis.installed import Installed, crashes, full, repair_for, serves

@@ -3,8 +3,8 @@
 import pytest
 
 from replace_etcd.diagnosis.next_action import assess
+from replace_etcd.diagnosis.observation.value import Logs, NodeEvidence
 from replace_etcd.kubernetes.objects import PersistentVolume, Pod
-from replace_etcd.observation.value import Logs, NodeEvidence
 from tests.unit.diagnosis import examples as ex
 from tests.unit.diagnosis import recording
 from tests.unit.diagnosis.installed import Installed, crashes, serves

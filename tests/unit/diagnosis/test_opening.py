@@ -2,10 +2,10 @@
 
 import pytest
 
-from replace_etcd.observation.observe import WaitLimits, observe, read_objects
-from replace_etcd.observation.opening import is_opening_its_data
-from replace_etcd.observation.value import MemberEvidence
-from replace_etcd.preflight.members import LIMITS, what_to_await
+from replace_etcd.diagnosis.observation.observe import WaitLimits, observe, read_objects
+from replace_etcd.diagnosis.observation.opening import is_opening_its_data
+from replace_etcd.diagnosis.observation.value import MemberEvidence
+from replace_etcd.replacement.preflight.members import LIMITS, what_to_await
 from tests.support.etcd.etcd_checks import deploy
 from tests.support.etcd.scripted_etcd import NAMES, ScriptedEtcd
 from tests.unit.diagnosis.examples import DAMAGED, OPENING, SERVED, line

@@ -2,10 +2,10 @@
 
 import pytest
 
-from replace_etcd.etcd.command_results import PASSWORD_REJECTED, CommandOutcome
-from replace_etcd.kubernetes.shapes.disaster_recovery import VARIABLE
+from replace_etcd.diagnosis.observation.value import MajorityView
+from replace_etcd.etcd.etcdctl import PASSWORD_REJECTED, CommandOutcome
+from replace_etcd.kubernetes.shapes.charts import VARIABLE
 from replace_etcd.models.errors import CommandFailed
-from replace_etcd.observation.value import MajorityView
 from tests.unit.diagnosis import examples as ex
 from tests.unit.diagnosis.installed import CONTAINER, Installed, serves
 

@@ -10,6 +10,7 @@ import pytest
 from replace_etcd.diagnosis.causes.table import incident_of
 from replace_etcd.diagnosis.evidence.pending_changes import UNREAD, pending_changes
 from replace_etcd.diagnosis.next_action import assess
+from replace_etcd.diagnosis.observation.value import CertificatesInPods
 from replace_etcd.diagnosis.repair.decision import repair_of, why_not_repaired
 from replace_etcd.kubernetes.edits.halted_rollout import FORMER
 from replace_etcd.kubernetes.objects import ConfigMap, Container, Node, PodTemplate
@@ -19,10 +20,9 @@ from replace_etcd.membership.planned_stops import check_untried_changes
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.recovery import RecoveryTarget
 from replace_etcd.models.repair import Repair
-from replace_etcd.observation.value import CertificatesInPods
 from replace_etcd.recovery.planned_template import with_planned_template
 from replace_etcd.recovery.repair import trials
-from replace_etcd.recovery.repair.memory import with_limit_that_fits
+from replace_etcd.recovery.repair.trials import with_limit_that_fits
 from tests.unit.diagnosis import examples as ex
 from tests.unit.diagnosis.installed import (
     CONTAINER,

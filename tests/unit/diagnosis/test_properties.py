@@ -9,10 +9,16 @@ import pytest
 from replace_etcd.diagnosis.causes.table import incident_of
 from replace_etcd.diagnosis.evidence.etcd_log import is_etcd_log, last_error
 from replace_etcd.diagnosis.next_action import assess
+from replace_etcd.diagnosis.observation.replica import RELEASED_VOLUMES, STORAGE, VOLUMES
+from replace_etcd.diagnosis.observation.value import (
+    CertificatesInPods,
+    FailedRead,
+    Logs,
+    MajorityView,
+    Unread,
+)
 from replace_etcd.models.errors import Forbidden
 from replace_etcd.models.etcd_diagnosis import ActionKind
-from replace_etcd.observation.replica import RELEASED_VOLUMES, STORAGE, VOLUMES
-from replace_etcd.observation.value import CertificatesInPods, FailedRead, Logs, MajorityView, Unread
 from tests.unit.diagnosis import examples as ex
 from tests.unit.diagnosis import recording
 

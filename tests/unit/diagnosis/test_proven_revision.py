@@ -4,8 +4,8 @@ import pytest
 
 from replace_etcd.diagnosis.evidence.pending_changes import edited_template
 from replace_etcd.diagnosis.next_action import assess
+from replace_etcd.diagnosis.observation.value import NodeEvidence
 from replace_etcd.kubernetes.edits.halted_rollout import FORMER
-from replace_etcd.observation.value import NodeEvidence
 from tests.unit.diagnosis import examples as ex
 from tests.unit.diagnosis.installed import CONTAINER, KILLED, Installed, crashes, repair_for, serves
 

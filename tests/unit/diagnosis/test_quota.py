@@ -2,10 +2,10 @@
 
 import pytest
 
+from replace_etcd.diagnosis.observation.value import MajorityView
 from replace_etcd.diagnosis.repair.alarms import repair_of_space
 from replace_etcd.etcd.etcdctl import Alarm
 from replace_etcd.kubernetes.shapes.template_edits import diff_of
-from replace_etcd.observation.value import MajorityView
 from tests.unit.diagnosis import examples as ex
 from tests.unit.diagnosis.installed import Installed, serves
 

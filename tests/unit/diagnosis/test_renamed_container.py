@@ -6,12 +6,12 @@ import pytest
 
 from replace_etcd.diagnosis.evidence.member_state import Unknown, states_in
 from replace_etcd.diagnosis.next_action import assess
-from replace_etcd.etcd.command_results import CommandOutcome
+from replace_etcd.diagnosis.survey.many_etcds import _trusting_readiness
+from replace_etcd.etcd.etcdctl import CommandOutcome
 from replace_etcd.kubernetes.objects import Container
 from replace_etcd.kubernetes.pods.member_pods import _trimmed_pod
 from replace_etcd.models.errors import NotStarted
 from replace_etcd.models.etcd_diagnosis import Cure
-from replace_etcd.survey.many_etcds import _trusting_readiness
 from tests.unit.diagnosis.installed import Installed, crashes, repair_for, serves
 
 OLD = serves() | {"revision": 1}

@@ -3,10 +3,10 @@
 import pytest
 
 from replace_etcd.diagnosis.advice.cautions import cautions_about
+from replace_etcd.diagnosis.observation.value import Logs, MajorityView
 from replace_etcd.kubernetes.objects import Service
 from replace_etcd.models.etcd_diagnosis import ActionKind, Cause, Cure, RootCause
 from replace_etcd.models.plan import Member
-from replace_etcd.observation.value import Logs, MajorityView
 from tests.unit.diagnosis import examples as ex
 from tests.unit.diagnosis.installed import (
     ADVERTISED,

@@ -7,14 +7,14 @@ import pytest
 from replace_etcd.diagnosis.advice.cautions import cautions_about
 from replace_etcd.diagnosis.causes.table import incident_of
 from replace_etcd.diagnosis.next_action import assess
+from replace_etcd.diagnosis.observation.value import MajorityView, NodeEvidence
 from replace_etcd.diagnosis.repair.decision import suspension_of_option
 from replace_etcd.etcd.etcdctl import Alarm
 from replace_etcd.kubernetes.objects import ConfigMap, Pod, PodTemplate
-from replace_etcd.kubernetes.shapes.disaster_recovery import VARIABLE, may_be_on, turned_off
+from replace_etcd.kubernetes.shapes.charts import VARIABLE, may_be_on, turned_off
 from replace_etcd.kubernetes.shapes.template_edits import applied
 from replace_etcd.models.etcd_diagnosis import ActionKind
 from replace_etcd.models.plan import Impact
-from replace_etcd.observation.value import MajorityView, NodeEvidence
 from replace_etcd.recovery.target import _check_start
 from tests.unit.diagnosis import examples as ex
 from tests.unit.diagnosis.installed import (

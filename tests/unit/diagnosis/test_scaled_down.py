@@ -5,9 +5,9 @@ from dataclasses import replace
 import pytest
 
 from replace_etcd.diagnosis.judge import diagnose
+from replace_etcd.diagnosis.observation.value import Logs, MemberEvidence, Observation
 from replace_etcd.kubernetes.objects import Claim, Container
 from replace_etcd.models.etcd_diagnosis import Cure, RootCause
-from replace_etcd.observation.value import Logs, MemberEvidence, Observation
 from tests.unit.diagnosis.examples import DAMAGED, NOW, STATEFUL_SET, answering, crashed, line
 from tests.unit.diagnosis.installed import NEEDS_QUORUM, Installed, serves
 

@@ -6,12 +6,12 @@ from dataclasses import replace
 import pytest
 
 from replace_etcd.diagnosis.next_action import assess
-from replace_etcd.etcd.command_results import CommandOutcome
+from replace_etcd.diagnosis.observation.value import Logs, MajorityView
+from replace_etcd.etcd.etcdctl import CommandOutcome
 from replace_etcd.etcd.first_ids import DEFAULT_TOKEN, first_cluster_id, first_member_id
 from replace_etcd.etcd.histories import Relation
 from replace_etcd.kubernetes.objects import Claim
 from replace_etcd.models.etcd_diagnosis import ActionKind, Cause, RootCause
-from replace_etcd.observation.value import Logs, MajorityView
 from tests.unit.diagnosis import examples as ex
 from tests.unit.diagnosis.installed import repair_for
 from tests.unit.diagnosis.observations import DOWN, observation

@@ -7,8 +7,8 @@ from datetime import timedelta
 import pytest
 
 from replace_etcd.diagnosis.next_action import assess
+from replace_etcd.diagnosis.observation.value import Logs
 from replace_etcd.models.etcd_diagnosis import ActionKind
-from replace_etcd.observation.value import Logs
 from tests.unit.diagnosis import examples as ex
 from tests.unit.diagnosis.installed import Installed, crashes, serves, waits
 

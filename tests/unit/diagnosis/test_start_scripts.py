@@ -10,11 +10,11 @@ from replace_etcd.diagnosis.evidence.clues import NOT_KNOWN, clues_about
 from replace_etcd.diagnosis.evidence.etcd_log import error_of_script
 from replace_etcd.diagnosis.evidence.quoting import LONGEST_QUOTE, quoted
 from replace_etcd.diagnosis.next_action import assess
-from replace_etcd.etcd.command_results import CommandOutcome
+from replace_etcd.diagnosis.observation.value import Logs
+from replace_etcd.etcd.etcdctl import CommandOutcome
 from replace_etcd.kubernetes.objects import Claim
 from replace_etcd.models.errors import CommandFailed
 from replace_etcd.models.etcd_diagnosis import ActionKind
-from replace_etcd.observation.value import Logs
 from replace_etcd.runtime.shell_traces import Origin, without_traces
 from tests.unit.diagnosis import examples as ex
 from tests.unit.diagnosis import recording

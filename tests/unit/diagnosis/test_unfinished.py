@@ -5,12 +5,12 @@ from dataclasses import replace
 import pytest
 
 from replace_etcd.diagnosis.next_action import assess
+from replace_etcd.diagnosis.observation.value import Logs
 from replace_etcd.kubernetes.objects import Claim
 from replace_etcd.models.etcd_diagnosis import Cause, Cure
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.record import Record
-from replace_etcd.observation.value import Logs
-from replace_etcd.preflight.members import refuse_needed_learner_pod
+from replace_etcd.replacement.preflight.members import refuse_needed_learner_pod
 from tests.support.scripted.script import TARGET
 from tests.unit.diagnosis import examples as ex
 from tests.unit.diagnosis.examples import NO_PEERS

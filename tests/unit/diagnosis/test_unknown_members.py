@@ -7,13 +7,12 @@ import pytest
 from replace_etcd.diagnosis.causes.table import incident_of
 from replace_etcd.diagnosis.evidence.member_state import Down, Gap, states_in
 from replace_etcd.diagnosis.next_action import assess
+from replace_etcd.diagnosis.observation.value import Logs, MajorityView, PeerTrial, Reach
 from replace_etcd.diagnosis.repair.decision import repair_of, why_not_repaired
-from replace_etcd.etcd.command_results import PASSWORD_REJECTED
-from replace_etcd.etcd.etcdctl import NOBODY
+from replace_etcd.etcd.etcdctl import NOBODY, PASSWORD_REJECTED
 from replace_etcd.models.etcd_diagnosis import Cause, Cure
 from replace_etcd.models.plan import Verdict
 from replace_etcd.models.recovery import RecoveryRequest
-from replace_etcd.observation.value import Logs, MajorityView, PeerTrial, Reach
 from replace_etcd.recovery.need import check_next_action
 from tests.support.remedies.form import faults_of
 from tests.unit.diagnosis import examples as ex

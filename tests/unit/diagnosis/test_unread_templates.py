@@ -6,7 +6,7 @@ from unittest.mock import AsyncMock
 import pytest
 
 from replace_etcd.diagnosis.next_action import assess
-from replace_etcd.observation.whole_etcd import with_service_and_templates
+from replace_etcd.diagnosis.observation.whole_etcd import with_service_and_templates
 from tests.unit.diagnosis.observations import observation
 
 

@@ -3,14 +3,19 @@
 import pytest
 
 from replace_etcd.diagnosis.judge import diagnose
-from replace_etcd.etcd.command_results import CommandOutcome
-from replace_etcd.etcd.etcdctl import Alarm
+from replace_etcd.diagnosis.observation.value import (
+    CertificateFile,
+    Logs,
+    MajorityView,
+    MemberEvidence,
+    Observation,
+)
+from replace_etcd.etcd.etcdctl import Alarm, CommandOutcome
 from replace_etcd.kubernetes.objects import Container, PodTemplate
-from replace_etcd.kubernetes.shapes.certificate_volumes import secret_key_of
+from replace_etcd.kubernetes.shapes.credentials import secret_key_of
 from replace_etcd.models.errors import CommandFailed
 from replace_etcd.models.etcd_diagnosis import ClusterCause, Cure
 from replace_etcd.models.target import EtcdctlAccess
-from replace_etcd.observation.value import CertificateFile, Logs, MajorityView, MemberEvidence, Observation
 from replace_etcd.runtime.certificates import Certificate
 from tests.unit.diagnosis.examples import (
     DAMAGED,

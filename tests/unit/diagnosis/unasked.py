@@ -1,6 +1,6 @@
 """The outcomes of a request at a member that runs, and that we cannot ask."""
 
-from replace_etcd.etcd.command_results import CommandOutcome
+from replace_etcd.etcd.etcdctl import CommandOutcome
 from replace_etcd.models.errors import CommandFailed, ConnectionLost
 from tests.unit.diagnosis import examples as ex
 

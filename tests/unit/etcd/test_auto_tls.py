@@ -8,12 +8,12 @@ from datetime import UTC, datetime
 import pytest
 
 from lab.binaries import distributed_etcd_folder, etcd_assets
+from replace_etcd.diagnosis.observation import peers
+from replace_etcd.diagnosis.observation.value import Observation, Reach
 from replace_etcd.etcd.etcdctl import ENDPOINT_STATUS, etcdctl
 from replace_etcd.kubernetes.objects import Container, StatefulSet
 from replace_etcd.kubernetes.shapes.etcdctl_access import accesses, without_env
 from replace_etcd.models.target import EtcdctlAccess
-from replace_etcd.observation import peers
-from replace_etcd.observation.value import Observation, Reach
 from replace_etcd.settings import Settings
 from tests.support.faults.ports import reserve
 

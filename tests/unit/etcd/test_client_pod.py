@@ -5,6 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from replace_etcd.diagnosis.observation.access import ReachedBy
 from replace_etcd.etcd import client_pod, removal
 from replace_etcd.etcd.client import EtcdClient
 from replace_etcd.etcd.survivors import Survivors
@@ -13,15 +14,14 @@ from replace_etcd.kubernetes.pods.client_pod import client_pod_name
 from replace_etcd.models.errors import CommandFailed, NotSent, NotStarted
 from replace_etcd.models.plan import Verdict, any_refusal
 from replace_etcd.models.target import Survivor
-from replace_etcd.observation.access import ReachedBy
-from replace_etcd.preflight.authentication import (
+from replace_etcd.replacement.preflight.authentication import (
     check_administration,
     check_client_secret,
     choose_client_endpoint,
     choose_client_secret,
     endpoint_of_each,
 )
-from replace_etcd.preflight.facts import Manifest, RootClient, Unfinished
+from replace_etcd.replacement.preflight.facts import Manifest, RootClient, Unfinished
 from replace_etcd.settings import Settings
 from tests.support.doubles import stateful_sets
 from tests.support.doubles.ready_pods import OF_ROOT, Cluster

@@ -6,7 +6,7 @@ import pytest
 
 from replace_etcd.diagnosis.advice.outside_template import FIX_ACCESS, remedy_to_ask
 from replace_etcd.etcd.client import output_of
-from replace_etcd.etcd.command_results import OutcomeKind, error_message, kind_of
+from replace_etcd.etcd.etcdctl import OutcomeKind, error_message, kind_of
 from replace_etcd.kubernetes.cluster import CommandResult
 from replace_etcd.models.errors import (
     CommandFailed,

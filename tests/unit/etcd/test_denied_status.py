@@ -5,9 +5,10 @@ The error texts are those of real etcd. `tests/lab/e2e/test_etcd_releases.py` ha
 
 import pytest
 
-from activities.doctor import examine_health
+from activities.inspections.doctor import examine_health
+from replace_etcd.diagnosis.survey.many_etcds import EtcdSurvey
 from replace_etcd.etcd.client import EtcdClient
-from replace_etcd.etcd.command_results import OutcomeKind, answer_of, denial_in
+from replace_etcd.etcd.etcdctl import OutcomeKind, answer_of, denial_in
 from replace_etcd.etcd.survivors import Survivors
 from replace_etcd.kubernetes.cluster import CommandResult
 from replace_etcd.kubernetes.objects import Pod
@@ -17,10 +18,9 @@ from replace_etcd.models.errors import NotStarted, Recovered
 from replace_etcd.models.etcd_diagnosis import Cause, Cure
 from replace_etcd.models.request import JoinAs
 from replace_etcd.models.survey import Replacement
-from replace_etcd.preflight import members as members_stage
-from replace_etcd.preflight.new_member import joins_as_learner
-from replace_etcd.preflight.procedures.runbook import PlannedRunbook
-from replace_etcd.survey.many_etcds import EtcdSurvey
+from replace_etcd.replacement.preflight import members as members_stage
+from replace_etcd.replacement.preflight.new_member import joins_as_learner
+from replace_etcd.replacement.preflight.procedures.runbook import PlannedRunbook
 from tests.support.doubles.ready_pods import OF_ROOT
 from tests.support.doubles.starting_pods import StartingPods
 from tests.support.etcd.etcd_checks import NAMESPACE, NO_WAITS, check, deploy, refusals

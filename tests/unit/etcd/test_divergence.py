@@ -8,11 +8,11 @@ from types import SimpleNamespace
 
 import pytest
 
-from replace_etcd.etcd import keyspace, revisions
+from replace_etcd.etcd import keyspace
 from replace_etcd.etcd.etcdctl import MemberStatus
 from replace_etcd.kubernetes.cluster import CommandResult
 from replace_etcd.models.errors import CommandFailed, NotYet
-from replace_etcd.models.hashes import DataComparison, Difference
+from replace_etcd.models.large_database import DataComparison, Difference
 from tests.support.etcd.scripted_etcd import DENIED
 
 PLACE = SimpleNamespace(user_cluster="shop", container="etcd")
@@ -24,7 +24,7 @@ FIVE_WRITES = range(46, 51)
 def without_pauses(monkeypatch):
     monkeypatch.setattr(keyspace, "HASH_PAUSE_SECONDS", 0.0)
     monkeypatch.setattr(keyspace, "CONFIRM_SECONDS", 0.0)
-    monkeypatch.setattr(revisions, "CATCH_UP_PAUSE_SECONDS", 0.0)
+    monkeypatch.setattr(keyspace, "CATCH_UP_PAUSE_SECONDS", 0.0)
 
 
 @dataclass
@@ -109,7 +109,7 @@ async def test_sound_members_agree_however_they_lag(lags):
     for seed in range(50):
         etcd = BusyEtcd([Member(lag=lag) for lag in lags], (0, 1, 5), seed)
         assert (await etcd.compare()).agreement == "equal hashkv"
-        assert await revisions.compare_revisions(etcd, PLACE, [*etcd.members]) is None
+        assert await keyspace.compare_revisions(etcd, PLACE, [*etcd.members]) is None
 
 
 @pytest.mark.parametrize("odd", range(2))

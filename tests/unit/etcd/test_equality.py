@@ -5,10 +5,10 @@ from unittest.mock import AsyncMock
 import pytest
 
 from replace_etcd.etcd import equality
-from replace_etcd.etcd.command_results import CommandOutcome
+from replace_etcd.etcd.etcdctl import CommandOutcome
 from replace_etcd.etcd.health import ClusterHealth
 from replace_etcd.models.errors import NotYet
-from replace_etcd.models.hashes import DataComparison, Difference
+from replace_etcd.models.large_database import DataComparison, Difference
 from replace_etcd.models.steps import DataCompared
 from tests.support.etcd.scripted_etcd import ScriptedEtcd, status_of
 from tests.support.scripted.script import TARGET

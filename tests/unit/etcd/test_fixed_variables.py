@@ -12,15 +12,15 @@ import pytest
 
 from lab.binaries import etcd_folder
 from replace_etcd.diagnosis.advice.outside_template import remedy_to_ask
-from replace_etcd.etcd.command_results import OutcomeKind
+from replace_etcd.diagnosis.observation.access import ReachedBy, try_other_accesses
+from replace_etcd.etcd.etcdctl import OutcomeKind
 from replace_etcd.etcd.health import ClusterHealth, read_statuses
 from replace_etcd.etcd.survivors import Survivors
 from replace_etcd.kubernetes.cluster import CommandResult, Kind, Object
 from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.kubernetes.shapes.etcdctl_access import accesses
 from replace_etcd.models.errors import CommandFailed, NotYet, OutcomeUnknown
-from replace_etcd.observation.access import ReachedBy, try_other_accesses
-from replace_etcd.preflight.facts import Manifest
+from replace_etcd.replacement.preflight.facts import Manifest
 from tests.support.doubles.stateful_sets import stateful_set
 from tests.support.etcd.scripted_etcd import ScriptedEtcd
 from tests.support.faults.ports import reserve

@@ -20,7 +20,7 @@ from replace_etcd.etcd.histories import (
     shown_key,
 )
 from replace_etcd.etcd.raft_entries import Entries
-from replace_etcd.models.hashes import HashKv
+from replace_etcd.models.large_database import HashKv
 from tests.unit.etcd.witnesses import Data, compacted, data
 
 

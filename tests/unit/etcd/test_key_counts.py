@@ -3,7 +3,7 @@
 import pytest
 
 from replace_etcd.etcd.histories import shown_key
-from replace_etcd.etcd.key_counts import KeyCounts
+from replace_etcd.etcd.running_member import KeyCounts
 from tests.support.remedies.commands import command_lines
 
 

@@ -10,7 +10,7 @@ from replace_etcd.etcd.client import EtcdClient
 from replace_etcd.etcd.health import read_health
 from replace_etcd.etcd.survivors import Survivors
 from replace_etcd.models.errors import HashWithheld, NotYet, PreconditionFailed
-from replace_etcd.preflight.recheck import Moment, recheck_before_change
+from replace_etcd.replacement.preflight.recheck import Moment, recheck_before_change
 from tests.support.doubles.recheck import TARGET, still
 from tests.support.etcd.scripted_etcd import NAMES, ScriptedEtcd
 

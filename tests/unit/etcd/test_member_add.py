@@ -5,7 +5,7 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from activities.etcd_members import EtcdMemberActivities
+from activities.replacement.etcd_members import EtcdMemberActivities
 from replace_etcd.etcd import joining
 from replace_etcd.etcd.survivors import Survivors
 from replace_etcd.kubernetes.cluster import CommandResult

@@ -9,14 +9,13 @@ import pytest
 
 from lab.binaries import etcd_folder
 from replace_etcd.diagnosis.advice.outside_template import remedy_to_ask
-from replace_etcd.etcd.command_results import error_message
-from replace_etcd.etcd.etcdctl import USER_LIST, etcdctl
+from replace_etcd.etcd.etcdctl import USER_LIST, error_message, etcdctl
 from replace_etcd.kubernetes.objects import Container
 from replace_etcd.kubernetes.shapes.etcdctl_access import accesses
 from replace_etcd.models.request import JoinAs
-from replace_etcd.preflight.facts import Manifest, RootClient
-from replace_etcd.preflight.new_member import joins_as_learner
-from replace_etcd.preflight.procedures.runbook import PlannedRunbook
+from replace_etcd.replacement.preflight.facts import Manifest, RootClient
+from replace_etcd.replacement.preflight.new_member import joins_as_learner
+from replace_etcd.replacement.preflight.procedures.runbook import PlannedRunbook
 from replace_etcd.settings import Settings
 from tests.support.doubles.stateful_sets import stateful_set
 

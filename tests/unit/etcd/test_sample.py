@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from replace_etcd.etcd.sample import differences
-from replace_etcd.etcd.sample.reads import Version
+from replace_etcd.etcd import sample
+from replace_etcd.etcd.key_reads import Version
 
 
 @pytest.mark.parametrize(
@@ -24,7 +24,7 @@ from replace_etcd.etcd.sample.reads import Version
 )
 def test_only_a_gap_between_revisions_is_a_difference(intervals, readings):
     earlier, later = (dict(zip("abc", side, strict=True)) for side in zip(*intervals, strict=True))
-    found = differences.of_revisions(earlier, later)
+    found = sample.of_revisions(earlier, later)
     assert (found and [*found.readings.values()]) == readings
 
 
@@ -47,7 +47,7 @@ ONE, TWO = Version(b"/1", 2, b"x"), Version(b"/2", 3, b"y")
     ],
 )
 def test_first_key_that_differs_is_named(other, said):
-    assert str(differences.of_versions({"a": [ONE, TWO], "b": other}, 9)) == said
+    assert str(sample.of_versions({"a": [ONE, TWO], "b": other}, 9)) == said
 
 
 def stored(revision, before):
@@ -70,4 +70,4 @@ def stored(revision, before):
 )
 def test_only_hashes_of_the_same_whole_compaction_are_compared(lines, compaction):
     logs = [f"{stored(10, -1)}\n{stored(20, 10)}", "\n".join(lines)]
-    assert differences.last_common_compaction(map(differences.logged_hashes, logs)) == compaction
+    assert sample.last_common_compaction(map(sample.logged_hashes, logs)) == compaction

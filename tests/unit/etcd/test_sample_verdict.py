@@ -13,9 +13,9 @@ from types import SimpleNamespace
 
 import pytest
 
+from replace_etcd.etcd import sample
 from replace_etcd.etcd.etcdctl import MemberStatus
-from replace_etcd.etcd.sample import comparison
-from replace_etcd.etcd.sample.reads import ABSENT_KEY, BUDGET_BYTES, HASH_VALUES, Compacted, Readers
+from replace_etcd.etcd.key_reads import ABSENT_KEY, BUDGET_BYTES, HASH_VALUES, Compacted, Readers
 from replace_etcd.kubernetes.cluster import POD, CommandResult
 from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.models.errors import NotSent, NotStarted, NotYet
@@ -76,7 +76,7 @@ class Etcd:
             pod: MemberStatus(**usual | {"revision": member.revision, "db_size": 20480} | member.status)
             for pod, member in self.members.items()
         }
-        return await comparison.compare_sample(self, PLACE, statuses)
+        return await sample.compare_sample(self, PLACE, statuses)
 
     async def get(self, kind, name, namespace):
         assert (kind, namespace) == (POD, "shop")
@@ -87,7 +87,7 @@ class Etcd:
         return Pod({"spec": {"containers": [etcd], "resources": {"limits": member.pod_limits}}})
 
     async def read_log(self, namespace, pod, container, *, lines):
-        assert (namespace, container, lines) == ("shop", "etcd", comparison.LOG_LINES)
+        assert (namespace, container, lines) == ("shop", "etcd", sample.LOG_LINES)
         if self.members[pod].log is None:
             raise NotStarted("the log may not be read")
         return self.members[pod].log
@@ -256,7 +256,7 @@ async def test_large_first_value_is_fetched_once_and_leaves_room_for_the_newest_
 
 
 async def test_two_values_that_just_fit_into_one_answer_are_fetched():
-    member = with_values(comparison.ANSWER_BYTES // 2)
+    member = with_values(sample.ANSWER_BYTES // 2)
     etcd = Etcd(member, member)
     await etcd.compare()
     assert etcd.reads[1] == "[2]@19"
@@ -295,7 +295,7 @@ def test_pod_replaces_long_values_with_their_hashes_and_keeps_the_exit_code(has_
 
 async def test_progress_names_the_members(monkeypatch):
     reports = []
-    monkeypatch.setattr(comparison, "reporting", lambda report: nullcontext(reports.append(report)))
+    monkeypatch.setattr(sample, "reporting", lambda report: nullcontext(reports.append(report)))
     await Etcd(USUAL, USUAL).compare()
     assert reports == ["comparing a sample of the data of a, b"]
 
@@ -332,6 +332,6 @@ async def test_slow_member_does_not_hide_a_member_that_has_skipped_writes():
 
 
 async def test_no_verdict_is_given_while_a_slow_member_hides_the_gap(monkeypatch):
-    monkeypatch.setattr(comparison, "COUNT_TRIES", 1)
+    monkeypatch.setattr(sample, "COUNT_TRIES", 1)
     with pytest.raises(NotYet, match=r"^the revisions differ: 5 in a, 3 in b, 5 in c$"):
         await with_slow_member().compare()

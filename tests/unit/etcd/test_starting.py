@@ -7,8 +7,8 @@ from unittest.mock import AsyncMock
 import pytest
 
 from lab.binaries import distributed_etcd_folder, etcd_assets
+from replace_etcd.etcd.client import SHORT_CALLS, SHORT_SECONDS, ask_starting_member
 from replace_etcd.etcd.etcdctl import ENDPOINT_STATUS
-from replace_etcd.etcd.starting import SHORT_CALLS, SHORT_SECONDS, ask_starting_member
 from replace_etcd.kubernetes.cluster import CommandResult
 from tests.support.etcd.scripted_etcd import SILENT
 

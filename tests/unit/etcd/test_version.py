@@ -2,7 +2,7 @@
 
 import pytest
 
-from activities.doctor import examine_health
+from activities.inspections.doctor import examine_health
 from replace_etcd.etcd.etcdctl import NEWEST_TESTED, version_tuple
 from tests.support.etcd.etcd_checks import check, deploy, refusals
 from tests.support.etcd.scripted_etcd import ScriptedEtcd

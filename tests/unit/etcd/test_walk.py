@@ -6,8 +6,8 @@ import random
 
 import pytest
 
-from replace_etcd.etcd.ranges import walk
-from replace_etcd.etcd.ranges.walk import MEMORY_PER_BYTE, Page, Walk
+from replace_etcd.etcd import ranges
+from replace_etcd.etcd.ranges import MEMORY_PER_BYTE, Page, Walk
 
 MIB = 2**20
 LARGEST = 3 * MIB // 2
@@ -30,7 +30,7 @@ def pages_of(sizes, memory=math.inf):
 
 @pytest.mark.parametrize("seed", range(20))
 def test_every_key_is_read_whatever_its_bytes(seed, monkeypatch):
-    monkeypatch.setattr(walk, "MOST_COUNTED", 5)
+    monkeypatch.setattr(ranges, "MOST_COUNTED", 5)
     chance = random.Random(seed)  # noqa: S311 - test data
     keys = {bytes(chance.choices(b"\x00\x01a\xfe\xff", k=chance.randint(1, 5))) for _ in range(seed * 30)}
     position, pages = pages_of(dict.fromkeys(keys, LARGEST))
@@ -52,8 +52,8 @@ def test_database_that_fits_into_the_memory_is_read_in_few_ranges():
 
 
 def test_keys_that_etcd_counts_grow_no_faster_than_the_data(monkeypatch):
-    monkeypatch.setattr(walk, "MOST_COUNTED", 500)
-    monkeypatch.setattr(walk, "MOST_KEYS", 20)
+    monkeypatch.setattr(ranges, "MOST_COUNTED", 500)
+    monkeypatch.setattr(ranges, "MOST_KEYS", 20)
 
     def counted(keys):
         _, pages = pages_of({b"/registry/pods/%08x" % (n * 2654435761 % 2**32): 100 for n in range(keys)})

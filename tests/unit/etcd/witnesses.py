@@ -3,7 +3,7 @@
 from dataclasses import dataclass, field, replace
 
 from replace_etcd.etcd.histories import Keys, Logged, Past, Put, Write
-from replace_etcd.models.hashes import HashKv
+from replace_etcd.models.large_database import HashKv
 from tests.unit.recovery.logs import volume
 
 BOTH_SERVED = {"a": True, "b": True}

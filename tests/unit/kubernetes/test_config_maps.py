@@ -4,20 +4,23 @@ import pytest
 
 from replace_etcd.kubernetes.cluster import Object
 from replace_etcd.kubernetes.objects import ConfigMap, Pod, PodTemplate, StatefulSet
-from replace_etcd.kubernetes.shapes.config_maps import ConfigMaps, as_started, names_in, options_of
-from replace_etcd.kubernetes.shapes.container_options import etcd_options
-from replace_etcd.kubernetes.shapes.flag_in_config_map import (
+from replace_etcd.kubernetes.shapes.config_maps import (
     COPY_OF,
+    ConfigMaps,
     WrongConfigMap,
+    as_started,
     find_flag_anywhere,
     flag_in_config_map_of,
+    names_in,
+    options_of,
     with_existing,
 )
+from replace_etcd.kubernetes.shapes.container_options import etcd_options
 from replace_etcd.kubernetes.shapes.pod_template import FlagNotSet, NotFound, expand
 from replace_etcd.models.flag import FlagPlace
-from replace_etcd.preflight.facts import Manifest, Unfinished
-from replace_etcd.preflight.procedures.runbook import PlannedRunbook
-from replace_etcd.preflight.resume import is_half_done
+from replace_etcd.replacement.preflight.facts import Manifest, Unfinished
+from replace_etcd.replacement.preflight.procedures.runbook import PlannedRunbook
+from replace_etcd.replacement.preflight.resume import is_half_done
 
 STATE, COPY = "ETCD_INITIAL_CLUSTER_STATE", "the-copy"
 FILE = """

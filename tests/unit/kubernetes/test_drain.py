@@ -11,6 +11,7 @@ from replace_etcd.kubernetes.cluster import Eviction
 from replace_etcd.kubernetes.edits import drain
 from replace_etcd.kubernetes.edits.drain import MIRROR, Drain, drain_verdicts, verdict
 from replace_etcd.kubernetes.objects import Pod
+from replace_etcd.kubernetes.record.fence import Attempt
 from replace_etcd.models.errors import ClusterError, DrainBlocked, OutcomeUnknown
 from replace_etcd.models.failed_replicas import FailedReplica, FailedReplicasRequest
 from replace_etcd.models.overview import changes_of
@@ -18,9 +19,8 @@ from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Plan
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.steps import DrainInput, Fence
-from replace_etcd.record.fence import Attempt
+from replace_etcd.runs.toolbox import TemporalIdentity, Toolbox
 from replace_etcd.settings import Settings
-from replace_etcd.steps.toolbox import TemporalIdentity, Toolbox
 from tests.support.doubles.recheck import TARGET
 
 MANAGED = [{"kind": "ReplicaSet", "name": "web", "controller": True}]

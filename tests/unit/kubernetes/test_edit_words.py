@@ -2,8 +2,7 @@
 
 import pytest
 
-from replace_etcd.kubernetes.shapes.edit_words import changes_in_words
-from replace_etcd.kubernetes.shapes.template_edits import differences
+from replace_etcd.kubernetes.shapes.template_edits import changes_in_words, differences
 from replace_etcd.models.repair import Edit
 
 

@@ -2,10 +2,10 @@
 
 import pytest
 
-from activities.data_directory import belongs_to_member
+from activities.replacement.data_directory import belongs_to_member
 from replace_etcd.etcd.etcdctl import etcdctl
 from replace_etcd.kubernetes.objects import Container, Pod
-from replace_etcd.kubernetes.shapes.certificate_volumes import certificate_volumes, secrets_of
+from replace_etcd.kubernetes.shapes.credentials import certificate_volumes, secrets_of
 from replace_etcd.kubernetes.shapes.etcdctl_access import accesses, documented_access, has_guessed_authority
 from replace_etcd.settings import Settings
 

@@ -8,12 +8,12 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from replace_etcd.kubernetes.placement.resources import demands
-from replace_etcd.kubernetes.pods import gate
+from replace_etcd.kubernetes.placement.node_fit import demands
+from replace_etcd.kubernetes.pods import gated_pod
 from replace_etcd.kubernetes.pods.gated_pod import GatedPod
 from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.kubernetes.pods.utility_pod import CONTAINER
-from replace_etcd.preflight import learner_pod
+from replace_etcd.replacement.preflight import learner_pod
 from replace_etcd.settings import Settings
 from tests.support.doubles.stateful_sets import stateful_set
 from tests.support.scripted.script import TARGET, VOTERS
@@ -188,19 +188,21 @@ def test_every_container_that_mounts_the_data_waits_and_no_other_has_to_be_ready
         "proxy": RUNNING,
     }
     arrived = reported(pod, **states)
-    assert gate.awaited_containers(arrived, own) == ["proxy"], "a mesh's proxy has to be ready"
-    assert (gate.failed_containers(arrived), gate.containers_past_the_gate(arrived)) == ([], [])
-    assert gate.is_unused(arrived)
+    assert gated_pod.awaited_containers(arrived, own) == ["proxy"], "a mesh's proxy has to be ready"
+    assert (gated_pod.failed_containers(arrived), gated_pod.containers_past_the_gate(arrived)) == ([], [])
+    assert gated_pod.is_unused(arrived)
 
     no_secret = {"waiting": {"reason": "CreateContainerConfigError", "message": 'secret "gone" not found'}}
-    assert gate.failed_containers(reported(pod, **states | {"etcd": no_secret})) == ["etcd"]
-    assert gate.containers_past_the_gate(reported(pod, **states | {"backup": RUNNING})) == ["backup"]
-    assert not gate.is_unused(reported(pod, **states | {"etcd_utility": {"terminated": {"exitCode": 0}}}))
+    assert gated_pod.failed_containers(reported(pod, **states | {"etcd": no_secret})) == ["etcd"]
+    assert gated_pod.containers_past_the_gate(reported(pod, **states | {"backup": RUNNING})) == ["backup"]
+    assert not gated_pod.is_unused(
+        reported(pod, **states | {"etcd_utility": {"terminated": {"exitCode": 0}}})
+    )
 
 
 def test_one_patch_opens_the_gate():
     pod = manifests(own_pod())[0]
-    assert gate.is_closed(pod)
-    (patch,) = gate.opening(pod, VOTERS[1], VOTERS)
+    assert gated_pod.is_closed(pod)
+    (patch,) = gated_pod.opening(pod, VOTERS[1], VOTERS)
     pod["metadata"]["annotations"] = patch["value"]
-    assert not gate.is_closed(pod)
+    assert not gated_pod.is_closed(pod)

@@ -8,10 +8,10 @@ import aiohttp
 import pytest
 
 from replace_etcd.etcd.client_pod import MAX_WAIT_SECONDS
-from replace_etcd.kubernetes.client import gateway
+from replace_etcd.kubernetes.client import websocket as gateway
 from replace_etcd.kubernetes.client.websocket import HANDSHAKE_SECONDS, WebSockets
+from replace_etcd.kubernetes.record.fence import LEFT_FOR_A_CHANGE
 from replace_etcd.models.errors import NotSent
-from replace_etcd.record.fence import LEFT_FOR_A_CHANGE
 from replace_etcd.runtime.token_bucket import TokenBucket
 
 MEMBERSHIP = "/v1/projects/1/locations/global/memberships/admin"

@@ -8,9 +8,9 @@ import pytest
 import yaml
 
 from replace_etcd.kubernetes.objects import ConfigMap, Pod
-from replace_etcd.kubernetes.pods.joining_config_file import MERGED_FILE, has_fixed_members
 from replace_etcd.kubernetes.pods.learner_pod import initial_cluster, learner_pod
 from replace_etcd.kubernetes.pods.new_pod import new_pod
+from replace_etcd.kubernetes.pods.wrapper import MERGED_FILE, has_fixed_members
 from replace_etcd.kubernetes.shapes.config_maps import ConfigMaps, with_visible_config_file
 from replace_etcd.kubernetes.shapes.hosted_etcd import why_not_in_place
 from replace_etcd.settings import Settings

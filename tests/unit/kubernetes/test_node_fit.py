@@ -5,8 +5,13 @@ from decimal import Decimal
 import pytest
 
 from replace_etcd.kubernetes.objects import Node, Pod
-from replace_etcd.kubernetes.placement.node_fit import obstacles_in_cluster, obstacles_on
-from replace_etcd.kubernetes.placement.resources import demands, fits_quota_without, quantity
+from replace_etcd.kubernetes.placement.node_fit import (
+    demands,
+    fits_quota_without,
+    obstacles_in_cluster,
+    obstacles_on,
+    quantity,
+)
 
 HOST, ZONE, REQUIRED = "kubernetes.io/hostname", "zone", "requiredDuringSchedulingIgnoredDuringExecution"
 

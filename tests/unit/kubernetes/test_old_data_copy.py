@@ -7,11 +7,11 @@ from types import SimpleNamespace
 
 import pytest
 
+from replace_etcd.etcd.snapshot.old_data_copy import OldDataCopy
 from replace_etcd.kubernetes.cluster import CommandResult
 from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.models import changed
 from replace_etcd.models.errors import SnapshotRefused
-from replace_etcd.snapshot.old_data_copy import OldDataCopy
 from tests.support.etcd.volumes import AS_USER, MEMBER, private_volume
 from tests.support.scripted.script import TARGET
 

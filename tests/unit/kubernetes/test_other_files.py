@@ -5,10 +5,15 @@ from urllib.parse import urlencode
 
 import pytest
 
-from activities.data_directory import BEGINNING_OF_LOG
+from activities.replacement.data_directory import BEGINNING_OF_LOG
 from replace_etcd.kubernetes.pods.other_files import split_off_other_files
-from replace_etcd.kubernetes.pods.volume_contents import contents_command
-from replace_etcd.kubernetes.pods.wipe import Mode, deletion_command, old_data_directory, wipe_command
+from replace_etcd.kubernetes.pods.wipe import (
+    Mode,
+    contents_command,
+    deletion_command,
+    old_data_directory,
+    wipe_command,
+)
 from replace_etcd.models.kept_data import OTHER_FILES
 from tests.support.etcd.volumes import LOG, private_volume
 from tests.support.scripted.script import TARGET

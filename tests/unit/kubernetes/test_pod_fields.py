@@ -6,13 +6,12 @@ import pytest
 
 from replace_etcd.kubernetes.objects import ConfigMap, Container, Pod, PodTemplate
 from replace_etcd.kubernetes.pods.client_pod import client_pod
-from replace_etcd.kubernetes.pods.copied_fields import spec_of_utility
 from replace_etcd.kubernetes.pods.lifecycle import obstacle_of
 from replace_etcd.kubernetes.pods.trial_pod import image_trial, trial_pod
-from replace_etcd.kubernetes.pods.utility_image import resource_choices
+from replace_etcd.kubernetes.pods.utility_image import resource_choices, spec_of_utility
 from replace_etcd.kubernetes.pods.utility_pod import utility_pod
 from replace_etcd.models.plan import Plan
-from replace_etcd.preflight.plan import with_target
+from replace_etcd.replacement.preflight.plan import with_target
 from replace_etcd.settings import Settings
 from tests.support.scripted.script import TARGET
 

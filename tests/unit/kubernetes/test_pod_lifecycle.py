@@ -6,12 +6,12 @@ from unittest.mock import AsyncMock
 
 import pytest
 
+from replace_etcd.diagnosis.observation.access import NO_SHELL
 from replace_etcd.kubernetes.client.responses import command_result
 from replace_etcd.kubernetes.edits.patches import UNFENCED
 from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.kubernetes.pods import lifecycle
 from replace_etcd.models.errors import ALWAYS_FINAL, FINAL, Forbidden, Invalid, OutcomeUnknown, PodRefused
-from replace_etcd.observation.access import NO_SHELL
 
 POD = Pod({"metadata": {"name": "etcd-1-learner", "namespace": "tenant"}})
 QUOTA = Forbidden(403, "Forbidden", "exceeded quota: tight, requested: count/pods=1, used: count/pods=3")

@@ -10,7 +10,7 @@ from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.kubernetes.pods import lifecycle, wrapper
 from replace_etcd.models.errors import PreconditionFailed
 from replace_etcd.models.failure import Failure
-from replace_etcd.utility import rehearsal
+from replace_etcd.replacement.utility import rehearsal
 from tests.support.scripted.script import TARGET
 
 

@@ -4,7 +4,7 @@ import json
 import os
 import subprocess
 
-from replace_etcd.kubernetes.pods import volume_copy, wrapper
+from replace_etcd.kubernetes.pods import rehearsal_pod, wrapper
 from replace_etcd.kubernetes.pods.gated_pod import FORBID_WIPES, GatedPod
 from replace_etcd.kubernetes.pods.utility_pod import CONTAINER, DATA, STOPPED
 from replace_etcd.models.data_volume import HostPath
@@ -68,7 +68,7 @@ def test_no_host_path_leads_to_the_data():
     paths = {"data": "/mnt/etcd", "parent": "/mnt", "inner": "/mnt/etcd/data", "certificates": "/etc/pki"}
     own = own_pod(volumes=[{"name": name, "hostPath": {"path": path}} for name, path in paths.items()])
     pod = rehearsal(own, pod_volume=HostPath(path="/mnt/etcd")).in_place_of(HELD)
-    assert [volume.name for volume in pod.volumes if volume.host_path] == ["certificates", volume_copy.NAME]
+    assert [volume.name for volume in pod.volumes if volume.host_path] == ["certificates", rehearsal_pod.NAME]
 
 
 def test_beside_a_member_no_service_selects_the_pod():

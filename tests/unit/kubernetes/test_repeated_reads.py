@@ -12,12 +12,12 @@ from aiohttp.test_utils import RawTestServer
 
 from replace_etcd.etcd.client import in_one_command
 from replace_etcd.etcd.etcdctl import ALARM_LIST, MEMBER_LIST, etcdctl
-from replace_etcd.kubernetes.client import api_server, repeated_reads
+from replace_etcd.kubernetes.client import api_server
 from replace_etcd.kubernetes.client.admin_cluster import Configuration, KubernetesCluster
 from replace_etcd.kubernetes.cluster import CONFIG_MAP, CUT_OFF, POD, ReadOnly
 from replace_etcd.kubernetes.shapes.etcdctl_access import documented_access
 from replace_etcd.models.errors import ClusterError, ConnectionLost, NotStarted, ReplacementError, Unreachable
-from replace_etcd.preflight.attempt import remedy_for_failed_check
+from replace_etcd.replacement.preflight.attempt import remedy_for_failed_check
 from replace_etcd.settings import Settings
 
 OBJECT = {"metadata": {"name": "a", "resourceVersion": "1"}, "status": {"allowed": True}}
@@ -45,7 +45,7 @@ CHANGES = {
 
 @pytest.fixture(autouse=True)
 def _without_pauses(monkeypatch):
-    monkeypatch.setattr(repeated_reads, "PAUSES", [0] * len(repeated_reads.PAUSES))
+    monkeypatch.setattr(api_server, "PAUSES", [0] * len(api_server.PAUSES))
 
 
 @asynccontextmanager
@@ -158,7 +158,7 @@ async def test_last_error_names_the_request_and_has_a_remedy():
             ClusterError, match=r"GET /api/v1/namespaces/shop/pods/a: 500.*timed out"
         ) as caught:
             await READS["get"](cluster)
-    assert server.requests == len(repeated_reads.PAUSES) + 1
+    assert server.requests == len(api_server.PAUSES) + 1
     assert remedy_for_failed_check(caught.value).commands == ["kubectl get --raw=/readyz"]
 
 

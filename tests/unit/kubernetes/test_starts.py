@@ -12,6 +12,14 @@ import pytest
 
 from replace_etcd.diagnosis.changes.quota import quota_of
 from replace_etcd.diagnosis.evidence.pod_deletion import why_not_deleted
+from replace_etcd.diagnosis.observation.starts import (
+    READ_PROCESSES,
+    container_with_etcd,
+    options_of_processes,
+    runs_no_etcd,
+    with_starts,
+)
+from replace_etcd.diagnosis.observation.value import of_objects
 from replace_etcd.kubernetes.cluster import CommandResult
 from replace_etcd.kubernetes.objects import Claim, NotFound, Pod, StatefulSet
 from replace_etcd.kubernetes.pods.new_pod import new_pod
@@ -28,14 +36,6 @@ from replace_etcd.kubernetes.shapes.etcdctl_access import accesses
 from replace_etcd.kubernetes.shapes.hosted_etcd import HAS_DATA_ON_VOLUME, is_evident, read_etcd
 from replace_etcd.models.data_volume import HostPath
 from replace_etcd.models.errors import Forbidden
-from replace_etcd.observation.starts import (
-    READ_PROCESSES,
-    container_with_etcd,
-    options_of_processes,
-    runs_no_etcd,
-    with_starts,
-)
-from replace_etcd.observation.value import of_objects
 from replace_etcd.settings import Settings
 from tests.support.doubles.stateful_sets import stateful_set
 

@@ -19,13 +19,13 @@ from replace_etcd.kubernetes.edits.halted_rollout import (
 from replace_etcd.kubernetes.edits.stopped_pod import FINALIZER
 from replace_etcd.kubernetes.kubectl_commands import LOSES_DATA
 from replace_etcd.kubernetes.objects import Pod, StatefulSet
+from replace_etcd.kubernetes.record.watchdog import _restoring_patch
 from replace_etcd.kubernetes.shapes.pod_template import template_digest
 from replace_etcd.models.data_volume import EmptyDir
 from replace_etcd.models.errors import PreconditionFailed
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.remedy import Remedy
-from replace_etcd.record.watchdog import _restoring_patch
 from tests.support.scripted.script import TARGET
 
 FLAG = "--initial-cluster-state="

@@ -5,8 +5,8 @@ import subprocess
 
 import pytest
 
-from replace_etcd.kubernetes.pods import volume_copy
-from replace_etcd.kubernetes.pods.volume_copy import FILE_BYTES, FILES
+from replace_etcd.kubernetes.pods import rehearsal_pod
+from replace_etcd.kubernetes.pods.rehearsal_pod import FILE_BYTES, FILES
 from replace_etcd.models.kept_data import OTHER_FILES
 from tests.support.doubles.scripted_member import HELD, own_pod, rehearsal
 
@@ -21,7 +21,7 @@ def copy_of(folder, files, *, shell="/bin/sh", **target):
         directory.mkdir(parents=True)
     (folder / "bin/cp").symlink_to(shutil.which("cp"))
     _, *words = rehearsal(own_pod(), member_id="a1", **target).in_place_of(HELD).init_containers[0].command
-    words = [word.replace("$$", "$").replace(f"/{volume_copy.NAME}", str(folder)) for word in words]
+    words = [word.replace("$$", "$").replace(f"/{rehearsal_pod.NAME}", str(folder)) for word in words]
     subprocess.run([shell, *words], env={"PATH": str(folder / "bin")}, check=True, timeout=120)
     return {str(each.relative_to(copy)): each.is_file() and each.read_text() for each in copy.rglob("*")}
 

@@ -10,7 +10,7 @@ from temporalio.testing import ActivityEnvironment
 from replace_etcd.kubernetes.cluster import POD
 from replace_etcd.kubernetes.waits import until_gone
 from replace_etcd.models.steps import RunReference, StepResult
-from replace_etcd.steps import step
+from replace_etcd.runs import step
 
 TERMINATING = {"uid": "1", "deletionTimestamp": "now"}
 

@@ -12,8 +12,8 @@ from replace_etcd.kubernetes.pods.wipe import (
     wipe_command,
 )
 from replace_etcd.models.kept_data import OTHER_FILES
-from replace_etcd.preflight.wipe import FILES, ROOM, try_volume
-from replace_etcd.preflight.wipe import WIPE as TRIAL
+from replace_etcd.replacement.preflight.wipe import FILES, ROOM, try_volume
+from replace_etcd.replacement.preflight.wipe import WIPE as TRIAL
 from tests.support.etcd.volumes import AS_USER, LOG, MEMBER, WITHOUT_CAPABILITIES, private_volume
 from tests.support.scripted.script import TARGET
 

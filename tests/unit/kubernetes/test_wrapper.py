@@ -14,7 +14,7 @@ from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.kubernetes.pods import wrapper
 from replace_etcd.kubernetes.pods.wrapper import Programs, Wrapper
 from replace_etcd.kubernetes.shapes.etcd_options import EtcdOptions
-from replace_etcd.preflight.learner_pod import RehearsedStart
+from replace_etcd.replacement.preflight.learner_pod import RehearsedStart
 from tests.support.waiting import until
 
 MEMBERS = "etcd-0=http://etcd-0.etcd:2380,etcd-1=http://etcd-1.etcd:2380"

@@ -2,15 +2,15 @@
 
 import copy
 
+from replace_etcd.diagnosis.observation.own_pod import RESOURCE_QUOTA
 from replace_etcd.kubernetes.cluster import CLAIM, CONFIG_MAP, NODE, POD, SECRET, STATEFUL_SET, VOLUME
-from replace_etcd.kubernetes.placement.resources import demands
+from replace_etcd.kubernetes.placement.node_fit import demands
 from replace_etcd.kubernetes.placement.scheduling import HOSTNAME
 from replace_etcd.kubernetes.pods.new_pod import new_pod, required_keys
 from replace_etcd.kubernetes.quantity import quantity
 from replace_etcd.models.data_volume import ClaimedVolume
 from replace_etcd.models.errors import Conflict, Forbidden
 from replace_etcd.models.recovery import RecoveryMember, RecoveryTarget
-from replace_etcd.observation.own_pod import RESOURCE_QUOTA
 from tests.support.etcd.scripted_etcd import ScriptedEtcd
 from tests.unit.recovery.targets import fitting
 

@@ -1,7 +1,6 @@
 """The answers of members, from the traits of each member."""
 
-from replace_etcd.etcd.command_results import CommandOutcome
-from replace_etcd.etcd.etcdctl import NOBODY, MemberStatus
+from replace_etcd.etcd.etcdctl import NOBODY, CommandOutcome, MemberStatus
 from replace_etcd.etcd.health import ClusterHealth
 from replace_etcd.etcd.serving import Serving
 from replace_etcd.models.errors import CommandFailed

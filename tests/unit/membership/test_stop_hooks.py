@@ -6,6 +6,9 @@ from dataclasses import replace
 import pytest
 
 from replace_etcd.diagnosis.evidence.hooks import REMOVES, harm_of_own_hook
+from replace_etcd.diagnosis.observation.files import with_hooks
+from replace_etcd.diagnosis.observation.observe import read_objects
+from replace_etcd.diagnosis.observation.whole_etcd import read_revisions
 from replace_etcd.kubernetes.cluster import POD, CommandResult
 from replace_etcd.kubernetes.held_back_pods import REVISION
 from replace_etcd.membership import stop_guard
@@ -14,12 +17,9 @@ from replace_etcd.membership.stop_hooks import read_hooks
 from replace_etcd.membership.stop_rules import Stop
 from replace_etcd.models.errors import CannotStart
 from replace_etcd.models.repair import Repair, Space
-from replace_etcd.observation.files import with_hooks
-from replace_etcd.observation.observe import read_objects
-from replace_etcd.observation.whole_etcd import read_revisions
-from replace_etcd.preflight.facts import Resumption
-from replace_etcd.preflight.image_scripts import try_admitted_hook
 from replace_etcd.recovery.repair.state import read_state
+from replace_etcd.replacement.preflight.facts import Resumption
+from replace_etcd.replacement.preflight.image_scripts import try_admitted_hook
 from tests.support.kubernetes.webhooks import WEBHOOKS, hook, istio, kyverno
 from tests.unit.diagnosis.installed import HOOK_POINTER
 from tests.unit.membership.cluster import PODS, Cluster, target_with

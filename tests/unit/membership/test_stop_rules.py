@@ -6,7 +6,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from replace_etcd.kubernetes.objects import Pod, StatefulSet
-from replace_etcd.kubernetes.shapes.disaster_recovery import DELETES, VARIABLE
+from replace_etcd.kubernetes.shapes.charts import DELETES, VARIABLE
 from replace_etcd.kubernetes.shapes.known_shapes import FINAL_START, RECOVERY_MARKER
 from replace_etcd.membership import stop_rules
 from replace_etcd.membership.stop_rules import ScriptEffects, Stop, StopFacts, why_harmful, why_to_wait

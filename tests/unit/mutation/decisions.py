@@ -24,9 +24,9 @@ DECISIONS = {
         {
             "recovery.selection": "*",
             "recovery.members.plan": "may_add_members",
-            "recovery.held_back.plan": "with_held_back_pods",
+            "recovery.held_back": "with_held_back_pods",
             "models.recovery": "procedure_of_*",
-            "stored.recoveries": "with_procedure",
+            "stored.shapes": "with_procedure",
         },
         ["recovery/test_selection.py", "stored/test_recoveries.py"],
     ),
@@ -35,7 +35,7 @@ DECISIONS = {
         {"etcd.histories": "*", "etcd.raft_entries": "agrees_with"},
         ["etcd/test_histories.py", "etcd/test_history_rules.py"],
     ),
-    "wipe": Decision({"preflight.history": "*"}, ["preflight/test_history.py"]),
+    "wipe": Decision({"replacement.preflight.history": "*"}, ["preflight/test_history.py"]),
     "budget": Decision(
         {"kubernetes.edits.disruption_budget": "*"}, ["kubernetes/test_budget_edits.py"], has_requests=True
     ),
@@ -43,40 +43,40 @@ DECISIONS = {
         {"kubernetes.edits.stateful_set": "*"}, ["kubernetes/test_stateful_set_edits.py"], has_requests=True
     ),
     "approval": Decision(
-        {"runs.approval": "*", "runs.replacement_effects": "*", "recovery.approval": "*"},
+        {"runs.approval": "*", "runs.approval": "*", "recovery.approval": "*"},
         ["runs/test_approval.py", "recovery/test_approval.py"],
     ),
     "sample": Decision(
-        {"etcd.sample.comparison": "*", "etcd.sample.differences": "*"},
+        {"etcd.sample": "*", "etcd.sample": "*"},
         ["etcd/test_sample.py", "etcd/test_sample_verdict.py"],
     ),
     "restoring": Decision(
         {
-            "activities.pod_disruption_budget": "restore_* _may_lack_a_voter _recorded",
-            "activities.stateful_set": "restore_flag_and_strategy _restore_*",
+            "activities.replacement.pod_disruption_budget": "restore_* _may_lack_a_voter _recorded",
+            "activities.replacement.stateful_set": "restore_flag_and_strategy _restore_*",
         },
         TRANSCRIPTS,
         cases=("[restore_",),
     ),
     "removing": Decision(
         {
-            "activities.etcd_members": "remove_member _accept_* _must_* _check_* _send_* _is_first_* _phase_* _not_*"
+            "activities.replacement.etcd_members": "remove_member _accept_* _must_* _check_* _send_* _is_first_* _phase_* _not_*"
         },
         TRANSCRIPTS,
         cases=("[remove_member:",),
     ),
     "wiping": Decision(
-        {"activities.data_directory": "clean_data_directory *must_* _beginning_of_log"},
+        {"activities.replacement.data_directory": "clean_data_directory *must_* _beginning_of_log"},
         TRANSCRIPTS,
         cases=("[clean_data_directory:",),
     ),
     "approving": Decision(
         {
-            "workflows.replacement.approval": "why_not_covered _placed_like",
+            "workflows.replacement.planning": "why_not_covered _placed_like",
             "workflows.replacement.planning": "wait_for_approval follow_approval_policy plan_again",
-            "workflows.recovery.confirmation": "confirm_plan",
+            "workflows.recover_etcd": "confirm_plan",
             "workflows.recover_etcd": "_is_still_approved _wait_for_approval",
-            "activities.recovery_plan": "confirm_recovery_plan _refusals _against_* _is_advised_* _has_quorum_*",
+            "activities.recovery.planning": "confirm_recovery_plan _refusals _against_* _is_advised_* _has_quorum_*",
         },
         TRANSCRIPTS,
         cases=(

@@ -5,9 +5,9 @@ from types import SimpleNamespace
 import pytest
 
 from lab.fixture.names import NAMESPACE
-from replace_etcd.installation.kinds_of_run import check_kinds_of_run
-from replace_etcd.observation.permissions import Right
+from replace_etcd.diagnosis.observation.permissions import Right
 from replace_etcd.settings import Settings
+from replace_etcd.shared_worker.kinds_of_run import check_kinds_of_run
 from tests.support.rights.installations import (
     CHART,
     GKE_CHART,

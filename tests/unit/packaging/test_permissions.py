@@ -12,13 +12,13 @@ import pytest
 import yaml
 
 from lab.binaries import control_plane_folder
+from replace_etcd.diagnosis.observation.permissions import Right
 from replace_etcd.kubernetes.argo_cd import APPLICATION
 from replace_etcd.kubernetes.cluster import CRON_JOB, DAEMON_SET
 from replace_etcd.models.recovery import RECORD_SUFFIX
-from replace_etcd.observation.permissions import Right
-from replace_etcd.preflight import rights as needed
 from replace_etcd.recovery import target as recovery
 from replace_etcd.recovery.clients import SCALABLE
+from replace_etcd.replacement.preflight import rights as needed
 from replace_etcd.settings import Settings
 from tests.support.repository.documents import ROOT, page, quoted, rows, section
 from tests.support.rights.rbac import BINDINGS, RULES, rights_of

@@ -4,7 +4,7 @@ from pydantic_core import to_jsonable_python
 
 from replace_etcd.models.data_volume import ClaimedVolume
 from replace_etcd.models.recovery import Candidate, Reading, RecoveryMember, RecoveryTarget
-from replace_etcd.stored.recoveries import with_procedure
+from replace_etcd.stored.shapes import with_procedure
 
 
 def fitting(fields):

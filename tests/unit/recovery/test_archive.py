@@ -9,9 +9,9 @@ import tarfile
 
 import pytest
 
+from replace_etcd.etcd.snapshot import file as archive
 from replace_etcd.models.errors import SnapshotDamaged
 from replace_etcd.settings import Settings
-from replace_etcd.snapshot import archive
 
 SNAPSHOT = struct.pack("<16xI4xI28xQ", 0xED0CDAED, 4096, 2).ljust(8192 + 32, b"s")
 

@@ -4,11 +4,11 @@ from types import SimpleNamespace
 
 import pytest
 
+from replace_etcd.etcd import first_ids
 from replace_etcd.etcd.histories import Relation
 from replace_etcd.models.etcd_diagnosis import ActionKind, NextAction
 from replace_etcd.models.recovery import THE_FILE, Candidate, Loss, Reading, RecoveryRequest, VolumeFacts
 from replace_etcd.models.remedy import Remedy
-from replace_etcd.recovery.etcd_files import identity
 from replace_etcd.recovery.other_runs import differs_from
 from replace_etcd.recovery.restore import ranking
 from replace_etcd.recovery.restore.examination import Examination
@@ -254,9 +254,9 @@ def test_loss_that_cannot_be_counted_has_no_number(loss):
 def test_ids_are_those_that_etcdutl_gives():
     """As logged by `etcdutl snapshot restore` of 3.5.35 and 3.7.4 for these URLs and the token `t`."""
     planned = target()
-    ids = [identity.member_id(planned, member) for member in planned.members]
+    ids = [first_ids.member_id(planned, member) for member in planned.members]
     assert ids == ["2b6d7f19fe480be8", "db4470c9ef363739", "9175fe412f827d6f"]
-    assert identity.cluster_id(planned) == "5df07c23830f5ece"
+    assert first_ids.cluster_id(planned) == "5df07c23830f5ece"
 
 
 @pytest.mark.parametrize(

@@ -6,12 +6,12 @@ from dataclasses import replace
 import pytest
 
 from replace_etcd.diagnosis.next_action import assess
+from replace_etcd.diagnosis.observation.replica import RELEASED_VOLUMES
+from replace_etcd.diagnosis.observation.value import Logs, Unread
 from replace_etcd.diagnosis.repair.never_formed import may_be_empty
 from replace_etcd.kubernetes.objects import Claim, PersistentVolume
 from replace_etcd.models.recovery import RecoveryRequest
 from replace_etcd.models.repair import Repair
-from replace_etcd.observation.replica import RELEASED_VOLUMES
-from replace_etcd.observation.value import Logs, Unread
 from replace_etcd.recovery.need import check_next_action
 from replace_etcd.recovery.repair.earlier_data import check_earlier_data, directories_in_use
 from replace_etcd.recovery.repair.plan import of_repair, with_repair

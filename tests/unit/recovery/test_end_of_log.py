@@ -7,13 +7,13 @@ from tempfile import TemporaryFile
 
 import pytest
 
+from replace_etcd.etcd.snapshot.transfer import SEND
 from replace_etcd.models.errors import NotYet, PreconditionFailed
 from replace_etcd.recovery.etcd_files import wal
 from replace_etcd.recovery.etcd_files.replays import Part
 from replace_etcd.recovery.volumes import files as reading
 from replace_etcd.recovery.volumes.files import read_databases, read_log, requests_of
 from replace_etcd.recovery.volumes.volume import MemberVolume
-from replace_etcd.snapshot.transfer import SEND
 from tests.support.etcd.volume_directories import Directories, member_volumes
 from tests.unit.recovery.logs import IDLE, content_of, encoded
 

@@ -10,7 +10,7 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 from rich.console import Console
 
-from activities import repair_restarts, repair_template
+from activities.recovery import repair_restarts, repair_template
 from replace_etcd.cli.render.text import print_prose
 from replace_etcd.diagnosis.changes.owners import (
     must_be_paused,
@@ -19,18 +19,18 @@ from replace_etcd.diagnosis.changes.owners import (
     remedy_to_pause_healers,
 )
 from replace_etcd.diagnosis.changes.safe_start import remedy_to_turn_off
+from replace_etcd.diagnosis.observation.namespace import read_healers
 from replace_etcd.kubernetes.argo_cd import FORMER_POLICY, tracked_by
 from replace_etcd.kubernetes.edits.field_owners import healers_of
 from replace_etcd.kubernetes.objects import ArgoApplication, Pod, Resource, StatefulSet
 from replace_etcd.models.errors import ClusterError, NotPaused, NotYet
 from replace_etcd.models.healer import Healer
+from replace_etcd.models.recovery_steps import Resumed
 from replace_etcd.models.repair import Edit, Repair
-from replace_etcd.models.repair_steps import Resumed
-from replace_etcd.observation.healers import read_healers
-from replace_etcd.preflight import controllers
-from replace_etcd.preflight.controllers import check_edited_fields
-from replace_etcd.preflight.procedures.runbook import PlannedRunbook
 from replace_etcd.recovery.target import _check_healers
+from replace_etcd.replacement.preflight import controllers
+from replace_etcd.replacement.preflight.controllers import check_edited_fields
+from replace_etcd.replacement.preflight.procedures.runbook import PlannedRunbook
 from tests.support.doubles.three_pods import FakeAdminCluster
 from tests.unit.recovery.targets import target
 

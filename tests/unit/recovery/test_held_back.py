@@ -5,7 +5,7 @@ import pytest
 from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.models.recovery import Candidate, Reading, RecoveryRequest, VolumeFacts
-from replace_etcd.recovery.held_back.plan import pods_to_start
+from replace_etcd.recovery.held_back import pods_to_start
 from replace_etcd.recovery.need import action_instead
 from replace_etcd.recovery.restore.plan import check_need
 from tests.support.doubles.stateful_sets import stateful_set

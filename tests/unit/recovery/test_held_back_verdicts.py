@@ -5,7 +5,7 @@ from types import SimpleNamespace
 import pytest
 
 from replace_etcd.models.recovery import HeldBack
-from replace_etcd.recovery.held_back import verdicts
+from replace_etcd.recovery import held_back
 from tests.unit.diagnosis import examples as ex
 
 PODS = ["etcd-0", "etcd-1", "etcd-2"]
@@ -46,11 +46,11 @@ def observation(conditions, *, has_majority=False):
     ],
 )
 def test_older_log_waits_while_the_existing_pods_could_elect_a_leader(conditions, has_majority, is_open):
-    assert verdicts.is_election_open(observation(conditions, has_majority=has_majority)) is is_open
+    assert held_back.is_election_open(observation(conditions, has_majority=has_majority)) is is_open
 
 
 def test_only_a_created_held_back_pod_is_starting():
-    assert verdicts.starting_pods(HELD_BACK, observation("starts starts missing")) == [PODS[1]]
+    assert held_back.starting_pods(HELD_BACK, observation("starts starts missing")) == [PODS[1]]
 
 
 @pytest.mark.parametrize(
@@ -64,4 +64,4 @@ def test_only_a_created_held_back_pod_is_starting():
     ],
 )
 def test_members_have_settled_once_each_is_ready_or_has_an_alarm(conditions, is_settled):
-    assert verdicts.is_settled(HELD_BACK, observation(conditions)) is is_settled
+    assert held_back.is_settled(HELD_BACK, observation(conditions)) is is_settled

@@ -4,7 +4,7 @@ import pytest
 
 from replace_etcd.etcd import keyspace
 from replace_etcd.kubernetes.objects import Pod
-from replace_etcd.kubernetes.pods.gate import SCRATCH_VOLUME
+from replace_etcd.kubernetes.pods.gated_pod import SCRATCH_VOLUME
 from replace_etcd.kubernetes.pods.kept_data import Listed
 from replace_etcd.kubernetes.pods.utility_pod import SCRATCH
 from replace_etcd.models import changed
@@ -12,9 +12,9 @@ from replace_etcd.models.data_volume import HostPath
 from replace_etcd.models.kept_data import KeptDirectory
 from replace_etcd.models.recovery import Loss, RecoveryRequest
 from replace_etcd.recovery.equal_data import check_equal_data
-from replace_etcd.recovery.kept_data.plan import plan_deletion
+from replace_etcd.recovery.kept_data import plan_deletion
 from replace_etcd.recovery.repair.plan import checks_of
-from replace_etcd.recovery.restore.replacement_snapshot import check_snapshot_of_replacement
+from replace_etcd.recovery.restore.source_snapshot import check_snapshot_of_replacement
 from replace_etcd.settings import Settings
 from tests.support.etcd.scripted_etcd import NAMES, ScriptedEtcd
 from tests.unit.diagnosis.installed import Installed, full, repair_for

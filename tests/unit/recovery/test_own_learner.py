@@ -7,8 +7,9 @@ from unittest.mock import AsyncMock
 import pytest
 from temporalio.testing import ActivityEnvironment
 
-from activities import recovery_departed
+from activities.recovery import departed as recovery_departed
 from replace_etcd.etcd.joining import NewMember
+from replace_etcd.kubernetes.record.config_map import new_record
 from replace_etcd.models.data_volume import ClaimedVolume
 from replace_etcd.models.errors import PreconditionFailed
 from replace_etcd.models.phase import Phase
@@ -16,7 +17,6 @@ from replace_etcd.models.plan import Member
 from replace_etcd.models.recovery import Addition, Procedure, RecoveryMember, RecoveryTarget
 from replace_etcd.models.recovery_steps import RecoveryInput
 from replace_etcd.models.steps import Fence
-from replace_etcd.record.config_map import new_record
 from replace_etcd.recovery.members import operations as departed
 from replace_etcd.stored import record_from
 from tests.support.etcd.scripted_etcd import ScriptedEtcd

@@ -8,26 +8,24 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from replace_etcd.diagnosis.evidence.password import wrong_password
-from replace_etcd.etcd.command_results import PASSWORD_REJECTED, CommandOutcome
+from replace_etcd.diagnosis.observation.value import MemberEvidence, Observation
+from replace_etcd.etcd.etcdctl import PASSWORD_REJECTED, CommandOutcome
 from replace_etcd.kubernetes.objects import Container, Event, Pod, PodTemplate, StatefulSet
-from replace_etcd.kubernetes.shapes.root_password import login_variables, password_source
+from replace_etcd.kubernetes.shapes.credentials import login_variables, password_source
 from replace_etcd.models.errors import CommandFailed, NoProgress, NotYet, PreconditionFailed
 from replace_etcd.models.plan import Member
 from replace_etcd.models.recovery import PasswordChange
 from replace_etcd.models.target import EtcdctlAccess
-from replace_etcd.observation.value import MemberEvidence, Observation
 from replace_etcd.recovery.password.plan import (
-    choose_change,
-    needs_new_approval,
-)
-from replace_etcd.recovery.password.verdicts import (
     Logins,
     RootLogin,
+    choose_change,
     foreign_peers,
     majority_rejects,
     must_be_accepted,
     must_be_own_cluster,
     needs_copies,
+    needs_new_approval,
     pods_to_restart,
     result_of_change,
 )

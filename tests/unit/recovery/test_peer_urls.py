@@ -10,14 +10,16 @@ from replace_etcd.kubernetes.objects import Container, StatefulSet
 from replace_etcd.models.errors import NotYet, PreconditionFailed
 from replace_etcd.models.plan import Member
 from replace_etcd.models.recovery import PeerUrlChange, Renaming
-from replace_etcd.recovery.peer_urls.plan import (
+from replace_etcd.recovery.peer_urls import (
     DnsNames,
     changes_of,
     check_advertised,
     check_hooks,
+    is_at_old_urls,
+    must_be_at_new_urls,
+    own_leader,
     update_with_quorum,
 )
-from replace_etcd.recovery.peer_urls.verdicts import is_at_old_urls, must_be_at_new_urls, own_leader
 from tests.unit.diagnosis.observations import observation
 from tests.unit.recovery.targets import target
 

@@ -9,7 +9,7 @@ from replace_etcd.etcd.etcdctl import NOBODY
 from replace_etcd.etcd.health import ClusterHealth
 from replace_etcd.etcd.serving import Serving
 from replace_etcd.kubernetes.objects import StatefulSet
-from replace_etcd.kubernetes.shapes.disaster_recovery import VARIABLE
+from replace_etcd.kubernetes.shapes.charts import VARIABLE
 from replace_etcd.models.errors import NotYet, PreconditionFailed
 from replace_etcd.models.etcd_diagnosis import Cure
 from replace_etcd.models.healer import Application, Healer

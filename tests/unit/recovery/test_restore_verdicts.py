@@ -5,13 +5,13 @@ from unittest.mock import Mock
 
 import pytest
 
+from replace_etcd.etcd import first_ids
 from replace_etcd.etcd.etcdctl import MemberStatus
 from replace_etcd.models import changed
 from replace_etcd.models.errors import NoProgress, NotYet, PreconditionFailed
 from replace_etcd.models.plan import Check
 from replace_etcd.models.recovery import Loss, Reading, RecoveryRequest, VolumeFacts
-from replace_etcd.recovery.etcd_files import identity
-from replace_etcd.recovery.kept_data.verdicts import must_all_serve
+from replace_etcd.recovery.kept_data import must_all_serve
 from replace_etcd.recovery.restore import verdicts
 from replace_etcd.recovery.restore.part import Restore, restore_in, with_restore
 from tests.unit.recovery.targets import copy, target
@@ -36,8 +36,8 @@ def status(member_id, leader_id, cluster_id, revision):
 
 
 def restored(pods, revision):
-    ids = {member.pod: identity.member_id(target(), member) for member in target().members}
-    return {pod: status(ids[pod], ids[pods[0]], identity.cluster_id(target()), revision) for pod in pods}
+    ids = {member.pod: first_ids.member_id(target(), member) for member in target().members}
+    return {pod: status(ids[pod], ids[pods[0]], first_ids.cluster_id(target()), revision) for pod in pods}
 
 
 def test_every_field_of_the_part_is_stored_under_its_name():

@@ -5,9 +5,9 @@ from dataclasses import replace
 import pytest
 
 from replace_etcd.diagnosis.next_action import assess
-from replace_etcd.etcd.command_results import CommandOutcome
-from replace_etcd.etcd.etcdctl import Alarm
-from replace_etcd.kubernetes.shapes.disaster_recovery import VARIABLE
+from replace_etcd.diagnosis.observation.value import MajorityView
+from replace_etcd.etcd.etcdctl import Alarm, CommandOutcome
+from replace_etcd.kubernetes.shapes.charts import VARIABLE
 from replace_etcd.models.data_volume import EmptyDir
 from replace_etcd.models.errors import CommandFailed
 from replace_etcd.models.etcd_diagnosis import ClusterCause, Cure, EtcdDiagnosis, RootCause
@@ -26,8 +26,7 @@ from replace_etcd.models.recovery import (
     Renaming,
 )
 from replace_etcd.models.repair import Repair, Space
-from replace_etcd.observation.value import MajorityView
-from replace_etcd.recovery.held_back.plan import with_held_back_pods
+from replace_etcd.recovery.held_back import with_held_back_pods
 from replace_etcd.recovery.members.plan import may_add_members
 from replace_etcd.recovery.repair.plan import UNEXAMINED, with_repair
 from replace_etcd.recovery.selection import (

@@ -5,12 +5,12 @@ from types import SimpleNamespace
 
 import pytest
 
+from replace_etcd.diagnosis.observation.value import Observation
 from replace_etcd.kubernetes.cluster import CommandResult
 from replace_etcd.kubernetes.edits.field_owners import healers_of
 from replace_etcd.kubernetes.objects import ConfigMap, Container, Node, Pod, PodTemplate, StatefulSet
 from replace_etcd.kubernetes.pods.utility_pod import SCRATCH
 from replace_etcd.models.errors import PreconditionFailed
-from replace_etcd.observation.value import Observation
 from replace_etcd.recovery.replicas import _relabels
 from replace_etcd.recovery.target import _check_healers
 from replace_etcd.recovery.volumes.pod import recovery_pod, volume_source

@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
+from replace_etcd.etcd.snapshot import transfer
 from replace_etcd.models.errors import OutcomeUnknown
 from replace_etcd.recovery.volumes.volume import CHUNK_BYTES, SOURCE, MemberVolume
-from replace_etcd.snapshot import transfer
 from tests.support.etcd.volume_directories import Directories, member_volumes
 
 CONTENT = os.urandom(5 * CHUNK_BYTES + 7)

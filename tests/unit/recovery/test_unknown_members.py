@@ -4,15 +4,15 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
+from replace_etcd.diagnosis.observation.replica import STOPPED
 from replace_etcd.etcd.etcdctl import NOBODY
 from replace_etcd.etcd.health import ClusterHealth
 from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.models import changed
 from replace_etcd.models.errors import PreconditionFailed
 from replace_etcd.models.recovery import Procedure, VolumeFacts
-from replace_etcd.observation.replica import STOPPED
 from replace_etcd.recovery import unknown_members
-from replace_etcd.recovery.restore import growing_log
+from replace_etcd.recovery import unknown_members as growing_log
 from tests.unit.diagnosis import examples as ex
 from tests.unit.diagnosis.unasked import CAMPAIGNS, CLOSED_PORT, failure
 from tests.unit.recovery.targets import copy, target

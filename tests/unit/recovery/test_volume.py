@@ -7,14 +7,14 @@ from types import SimpleNamespace
 
 import pytest
 
+from replace_etcd.etcd.snapshot.file import MARGIN
 from replace_etcd.kubernetes.cluster import CommandResult
 from replace_etcd.kubernetes.pods.kept_data import LAST_HISTORY
 from replace_etcd.models.errors import CommandFailed, PreconditionFailed
 from replace_etcd.models.kept_data import OTHER_FILES
-from replace_etcd.recovery.kept_data.plan import plan_deletion
+from replace_etcd.recovery.kept_data import plan_deletion
 from replace_etcd.recovery.volumes import volume as scripts
 from replace_etcd.settings import Settings
-from replace_etcd.snapshot.file import MARGIN
 from tests.unit.recovery.targets import target
 
 WORK = ".replace-etcd-recovery-etcd-0/t"

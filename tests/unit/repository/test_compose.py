@@ -13,7 +13,7 @@ import yaml
 
 from lab.temporal_server import DYNAMIC_CONFIG
 from replace_etcd import __version__
-from replace_etcd.programs.lock import LOCK_FILE
+from replace_etcd.runtime.programs.lock import LOCK_FILE
 from replace_etcd.temporal import search_attributes
 from tests.support.repository.compose import COMPOSE, SERVICES, environment_of, expanded
 

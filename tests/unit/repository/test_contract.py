@@ -17,7 +17,7 @@ from replace_etcd.models.request import Limits, ReplacementRequest
 from replace_etcd.models.result import Outcome, Progress
 from replace_etcd.settings import Settings
 from replace_etcd.temporal import search_attributes, service
-from replace_etcd.temporal.task_queues import waits_of
+from replace_etcd.temporal.names import waits_of
 from tests.support.repository.documents import (
     DOCUMENTS,
     ROOT,

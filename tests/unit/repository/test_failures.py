@@ -16,7 +16,7 @@ COVERED = (
 )
 EXEMPT = (
     "replace_etcd/kubernetes/client/",  # its errors quote libraries, and mostly occur before a run begins
-    "replace_etcd/record/by_hand/",  # a shell script
+    "replace_etcd/kubernetes/record/by_hand.py",  # a shell script
 )
 MAY_JOIN = {
     "error_message",  # the lines of etcdctl's log, as one quotation

@@ -7,7 +7,7 @@ import subprocess
 import pytest
 import yaml
 
-from replace_etcd.programs import Program, installed
+from replace_etcd.runtime.programs import Program, installed
 from tests.support.clients.binaries import beside_python
 from tests.support.repository.documents import ROOT
 from tests.support.suite.shards import SHARDS

@@ -27,11 +27,14 @@ REFUSALS = {
 }
 PREDICTED = {
     # guard: (the function that both call, the plan's check)
-    "activities/repair_space:_must_allow_defragmentation": ("danger_to", "_dangers_of_defragmentation"),
-    "activities/repair_space:keep_history": ("space_needed", "with_planned_repair"),
-    "activities/new_volume:_runbook_must_keep_pod_off": ("volume_fits", "_check_runbook"),
-    "activities/snapshot:_begin": ("why_snapshot_exceeds_limit", "admit_own_pods"),
-    "snapshot/on_worker:reserve": ("directory_problem", "ask_survivors"),
+    "activities/recovery/repair_space:_must_allow_defragmentation": (
+        "danger_to",
+        "_dangers_of_defragmentation",
+    ),
+    "activities/recovery/repair_space:keep_history": ("space_needed", "with_planned_repair"),
+    "activities/replacement/new_volume:_runbook_must_keep_pod_off": ("volume_fits", "_check_runbook"),
+    "activities/replacement/snapshot:_begin": ("why_snapshot_exceeds_limit", "admit_own_pods"),
+    "etcd/snapshot/on_worker:reserve": ("directory_problem", "ask_survivors"),
     "kubernetes/edits/cordon:cordon": ("cordon_holders", "check_cordon"),
     "kubernetes/edits/drain:run": ("drain_verdicts", "examine_old_pod"),
     "kubernetes/edits/flag_copy:ensure_flag_copy": ("copied_from", "check_copy_of_config_map"),
@@ -46,10 +49,10 @@ PREDICTED = {
     "membership/stop_guard:_read_scripts": ("hooks_of", "try_admitted_hook"),
     "membership/stop_rules:_why_script_deletes": ("may_be_on", "_check_disaster_recovery"),
     "membership/stop_rules:why_harmful": ("why_hook_removes", "check_successors"),
-    "preflight/recheck:_try_new_pod": ("try_admission", "examine_new_pod"),
-    "preflight/wipe:must_be_wipeable": ("wipe_command", "try_utility_pod"),
-    "activities/data_directory:clean_data_directory": ("wipe_command", "try_utility_pod"),
-    "recovery/password/verdicts:must_be_own_cluster": ("foreign_peers", "_choose_procedure"),
+    "replacement/preflight/recheck:_try_new_pod": ("try_admission", "examine_new_pod"),
+    "replacement/preflight/wipe:must_be_wipeable": ("wipe_command", "try_utility_pod"),
+    "activities/replacement/data_directory:clean_data_directory": ("wipe_command", "try_utility_pod"),
+    "recovery/password/plan:must_be_own_cluster": ("foreign_peers", "_choose_procedure"),
     "recovery/repair/verdicts:members_to_defragment": ("has_corrupt_alarm", "_dangers_of_defragmentation"),
     "recovery/volumes/fetching:fetch_snapshot": ("directory_problem", "save_snapshots"),
     "recovery/volumes/volume:must_have_room": ("must_have_room", "check_room"),
@@ -57,15 +60,15 @@ PREDICTED = {
 }
 UNPREDICTABLE = {
     "the plan has seen the opposite, so somebody has changed it since": """
-        activities/data_directory:_must_be_removed activities/data_directory:_volume_must_be_free
-        activities/dead_node:_must_still_be_down activities/dead_node:_must_have_no_member
-        activities/etcd_members:disarm_alarm_of_removed_member activities/in_place:remove_other_members
-        activities/learner_pod:_rehearse
-        activities/in_place:_keep_stopped activities/node:_evict activities/node:_try_to_lock activities/node:_patch
-        activities/recovery_cluster:_uid_of_etcd activities/recovery_workloads:stop_members
-        activities/recovery_workloads:_must_still_be_lost activities/replica_pod:stop_rollouts
-        activities/snapshot:_utility_pod activities/snapshot:take_snapshot activities/snapshot:copy_snapshot
-        snapshot/on_worker:directory_errors activities/utility_pod:_must_be_ours
+        activities/replacement/data_directory:_must_be_removed activities/replacement/data_directory:_volume_must_be_free
+        activities/replacement/dead_node:_must_still_be_down activities/replacement/dead_node:_must_have_no_member
+        activities/replacement/etcd_members:disarm_alarm_of_removed_member activities/replacement/in_place:remove_other_members
+        activities/replacement/learner_pod:_rehearse
+        activities/replacement/in_place:_keep_stopped activities/replacement/node:_evict activities/replacement/node:_try_to_lock activities/replacement/node:_patch
+        activities/recovery/cluster:_uid_of_etcd activities/recovery/workloads:stop_members
+        activities/recovery/workloads:_must_still_be_lost activities/replacement/replica_pod:stop_rollouts
+        activities/replacement/snapshot:_utility_pod activities/replacement/snapshot:take_snapshot activities/replacement/snapshot:copy_snapshot
+        etcd/snapshot/on_worker:directory_errors activities/replacement/utility_pod:_must_be_ours
         diagnosis/waiting:_refresh diagnosis/waiting:_observe diagnosis/waiting:must_be_able_to_have_quorum
         etcd/joining:successor_of etcd/joining:find_member etcd/learner:start etcd/removal:must_have_no_successor
         etcd/removal:volume_must_have_no_member etcd/removal:must_leave_no_member etcd/survivors:must_be_silent
@@ -75,58 +78,58 @@ UNPREDICTABLE = {
         kubernetes/edits/stateful_set:must_match_target kubernetes/edits/stateful_set:joining_patch
         kubernetes/edits/stateful_set:original_strategy_patch kubernetes/edits/stateful_set:must_have_edit
         kubernetes/held_back_pods:must_have_claims kubernetes/pods/lifecycle:create membership/successors:_observe
-        membership/stop_rules:why_not_as_planned preflight/recheck:_must_be_allowed
-        preflight/recheck:_must_have_claim preflight/recheck:_must_have_node
-        preflight/recheck:_must_have_pods preflight/procedures/in_place:must_be_stopped
-        preflight/recheck:recheck_before_change preflight/recheck:_try_new_volume
-        recovery/answers:read_stateful_set recovery/kept_data/verdicts:must_all_serve
-        recovery/members/verdicts:must_be_own_learner recovery/members/verdicts:pod_to_ask
-        recovery/members/verdicts:must_have_no_other_writes recovery/peer_urls/verdicts:own_leader
-        recovery/peer_urls/verdicts:must_be_at_new_urls recovery/planned_template:must_be_as_planned
+        membership/stop_rules:why_not_as_planned replacement/preflight/recheck:_must_be_allowed
+        replacement/preflight/recheck:_must_have_claim replacement/preflight/recheck:_must_have_node
+        replacement/preflight/recheck:_must_have_pods replacement/preflight/procedures/in_place:must_be_stopped
+        replacement/preflight/recheck:recheck_before_change replacement/preflight/recheck:_try_new_volume
+        recovery/answers:read_stateful_set recovery/kept_data:must_all_serve
+        recovery/members/plan:must_be_own_learner recovery/members/plan:pod_to_ask
+        recovery/members/plan:must_have_no_other_writes recovery/peer_urls:own_leader
+        recovery/peer_urls:must_be_at_new_urls recovery/planned_template:must_be_as_planned
         recovery/repair/verdicts:edits_to_make recovery/restore/verdicts:must_be_as_approved
         recovery/restore/verdicts:must_have_no_new_quorum recovery/restore/verdicts:must_not_be_newer
         recovery/restore/verdicts:must_have_volumes_for_quorum recovery/volumes/volume:exchange
-        recovery/restore/verdicts:must_not_have_grown snapshot/in_pod:clean_up snapshot/in_pod:send
+        recovery/restore/verdicts:must_not_have_grown etcd/snapshot/in_pod:clean_up etcd/snapshot/in_pod:send
     """,
     "the step waits for the other members, and only time shows whether they come": """
         membership/stop_rules:why_to_wait membership/stop_rules:_why_needed membership/stop_rules:_why_unproved
         membership/stop_rules:_why_too_early
     """,
     "it judges what a step has just done": """
-        activities/recovery_held_back:_create activities/snapshot:_refused_after_last_attempt
-        activities/verification:must_have_data_of_survivors diagnosis/waiting:why_waiting
-        membership/learner_pod:hand_over membership/refusals:raise_if_lasting
+        activities/recovery/held_back:_create activities/replacement/snapshot:_refused_after_last_attempt
+        activities/replacement/verification:must_have_data_of_survivors diagnosis/waiting:why_waiting
+        membership/learner_pod:hand_over membership/successors:raise_if_lasting
         recovery/repair/rollout:_try_template
     """,
     "only a Pod of ours can show this, and it does so while the run can still roll back": """
-        drill/cluster:_owner drill/edits:_edits drill/pods:_in_utility_pod drill/pods:_connect
-        drill/pods:_snapshot drill/pods:_try_new_member
-        utility/examination:_must_administer_etcd preflight/certificates:check_in_utility_pod
-        activities/recovery_data:_start_instead preflight/history:must_not_be_only_copy
-        membership/failed_pod_stop:_judge_data
-        snapshot/old_data_copy:must_fit snapshot/old_data_copy:make snapshot/old_data_copy:_sizes
+        replacement/drill/cluster:_owner replacement/drill/edits:_edits replacement/drill/pods:_in_utility_pod replacement/drill/pods:_connect
+        replacement/drill/pods:_snapshot replacement/drill/pods:_try_new_member
+        replacement/utility/examination:_must_administer_etcd replacement/preflight/certificates:check_in_utility_pod
+        activities/recovery/data:_start_instead replacement/preflight/history:must_not_be_only_copy
+        membership/failed_pod:_judge_data
+        etcd/snapshot/old_data_copy:must_fit etcd/snapshot/old_data_copy:make etcd/snapshot/old_data_copy:_sizes
         recovery/password/maintenance:start_maintenance_pod recovery/restore/source:_start
         recovery/restore/source:file_of recovery/restore/source_snapshot:with_peer_urls
-        recovery/volumes/files:read_log recovery/volumes/opened_copy:serve recovery/volumes/rows:fetch
+        recovery/volumes/files:read_log recovery/volumes/opened_copy:serve recovery/volumes/comparison:fetch
         recovery/volumes/volume:_find_tool recovery/volumes/volume:damage_of
     """,
     "it comes before the first change of etcd and its objects": """
-        activities/repair_template:_must_be_paused diagnosis/changes/owners:must_be_paused
+        activities/recovery/repair_template:_must_be_paused diagnosis/changes/owners:must_be_paused
         kubernetes/pods/next_volume:create
     """,
     "etcd has no dry run of this command, and has changed nothing if it denies it": """
-        activities/recovery_peer_urls:_update activities/repair_space:_send
+        activities/recovery/peer_urls:_update activities/recovery/repair_space:_send
     """,
     "its callers go on without the result": """
         etcd/client:_must_allow_hash kubernetes/held_back_pods:_pod_of_revision
     """,
     "it tests a field of the plan itself": """
-        activities/dead_node:delete_pod_of_dead_node recovery/held_back/plan:held_back_in
+        activities/replacement/dead_node:delete_pod_of_dead_node recovery/held_back:held_back_in
         recovery/members/plan:addition_of recovery/repair/plan:repair_in recovery/repair/plan:space_in
-        snapshot/in_pod:choose
+        etcd/snapshot/in_pod:choose
     """,
     "it raises what a predicted guard has found": """
-        activities/snapshot:_continue activities/snapshot:_reserve
+        activities/replacement/snapshot:_continue activities/replacement/snapshot:_reserve
         membership/stop_guard:_until_unobstructed membership/stop_rules:why_hook_removes
     """,
 }

@@ -14,7 +14,7 @@ COMMAND = re.compile(
 RELEASED = "replace_etcd/models/advice_text.py"
 """It rebuilds a remedy from the strings that an earlier release has stored."""
 BUILDERS = (
-    "replace_etcd/record/by_hand/",  # a script, which tests/lab/e2e/test_by_hand.py runs
+    "replace_etcd/kubernetes/record/by_hand.py",  # a script, which tests/lab/e2e/test_by_hand.py runs
     "replace_etcd/cli/commands/lab.py",  # how to inspect a lab
     "replace_etcd/audit/history_import.py",  # about a file, and not about a cluster
 )

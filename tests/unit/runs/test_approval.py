@@ -5,8 +5,14 @@ import pytest
 from replace_etcd.models.data_volume import HostPath
 from replace_etcd.models.plan import DrainedPod
 from replace_etcd.models.target import OtherMember
-from replace_etcd.runs.approval import Effects, differences, further_evictions, not_approved
-from replace_etcd.runs.replacement_effects import digest_of_effects, effects_of
+from replace_etcd.runs.approval import (
+    Effects,
+    differences,
+    digest_of_effects,
+    effects_of,
+    further_evictions,
+    not_approved,
+)
 from tests.support.scripted.script import TARGET
 
 

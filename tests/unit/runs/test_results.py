@@ -2,7 +2,7 @@
 
 import pytest
 
-from replace_etcd.models import writes
+from replace_etcd.models import account
 from replace_etcd.models.account import account_of
 from replace_etcd.models.ending import Restoration
 from replace_etcd.models.failure import Failure
@@ -42,11 +42,11 @@ def test_run_is_called_rolled_back_only_if_nothing_stays(restoration, words):
 @pytest.mark.parametrize(
     ("errors", "first"),
     [
-        ([], writes.POSSIBLE),
+        ([], account.POSSIBLE),
         (["memberID:1 alarm:NOSPACE "], "etcd refuses writes, because of the alarm NOSPACE"),
-        (["something new"], writes.UNKNOWN),
+        (["something new"], account.UNKNOWN),
     ],
 )
 def test_state_begins_with_whether_etcd_takes_writes(errors, first):
-    etcd = EtcdNow(voters=3, healthy=3, writes=writes.by_errors(errors))
+    etcd = EtcdNow(voters=3, healthy=3, writes=account.by_errors(errors))
     assert with_health(Situation(), etcd, None).lines_of_state() == [first, str(etcd)]

@@ -3,7 +3,7 @@
 import pytest
 
 from replace_etcd.models.request import Approval, NodeDown, Resolution
-from replace_etcd.runs.untimely_answers import Standing, why_untimely
+from replace_etcd.runs.answers import Standing, why_untimely
 
 ANN = Approval(approver="ann")
 RETRY = Resolution(choice="retry", by="ann")

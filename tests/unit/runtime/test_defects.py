@@ -20,9 +20,9 @@ from replace_etcd.audit.schema import AuditUnavailable
 from replace_etcd.kubernetes.objects import NotFound
 from replace_etcd.models.errors import Unreachable
 from replace_etcd.models.steps import StepResult
+from replace_etcd.runs.step import step
 from replace_etcd.runtime import defects
 from replace_etcd.runtime.passwords import without_passwords
-from replace_etcd.steps.step import step
 from tests.support.temporal.step_errors import error_for_temporal
 from workflows.engine.errors import failure_of
 

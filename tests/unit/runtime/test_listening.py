@@ -11,9 +11,9 @@ import pytest
 import yaml
 
 from replace_etcd.api.settings import ApiSettings
-from replace_etcd.monitoring.gauges import serve_metrics
 from replace_etcd.runtime import listening
-from replace_etcd.runtime.worker_probe import WorkerProbe
+from replace_etcd.shared_worker.monitoring.gauges import serve_metrics
+from replace_etcd.shared_worker.monitoring.probe import WorkerProbe
 
 MANIFESTS = Path(__file__).parents[3] / "deploy/kubernetes"
 NETWORKS = {

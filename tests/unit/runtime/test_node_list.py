@@ -2,10 +2,10 @@
 
 import asyncio
 
+from replace_etcd.diagnosis.observation.reading import read_once
 from replace_etcd.kubernetes.cluster import NODE
 from replace_etcd.models.errors import Unreachable
-from replace_etcd.observation.reading import read_once
-from replace_etcd.runtime.node_list import NodeList
+from replace_etcd.runs.toolbox import NodeList
 
 
 class FakeCluster:

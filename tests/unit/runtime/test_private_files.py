@@ -10,7 +10,7 @@ from unittest.mock import AsyncMock
 import pytest
 
 from replace_etcd.audit.store import AuditStore
-from replace_etcd.local.state import state_of
+from replace_etcd.cli.local.state import state_of
 
 CREATES = """
 import pathlib, subprocess

@@ -9,7 +9,7 @@ from temporalio.service import RPCError, RPCStatusCode
 
 from lab.control_plane.serving import LOOPBACK, reserve_port
 from replace_etcd.models.errors import ReplacementError, Unauthenticated
-from replace_etcd.runtime.worker_probe import WorkerProbe
+from replace_etcd.shared_worker.monitoring.probe import WorkerProbe
 
 
 class FakeDependency:

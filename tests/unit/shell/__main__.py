@@ -9,7 +9,7 @@ import tempfile
 from importlib import import_module
 from pathlib import Path
 
-from replace_etcd.programs import Program, ProgramUnavailable, installed
+from replace_etcd.runtime.programs import Program, ProgramUnavailable, installed
 from tests.unit.shell.scripts import is_shell_file, scripts_by_hand, scripts_in
 
 ROOT = Path(__file__).parents[3]

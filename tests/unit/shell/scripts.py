@@ -7,8 +7,8 @@ from pathlib import Path
 from types import ModuleType
 from typing import NamedTuple
 
+from replace_etcd.kubernetes.record.by_hand import instructions
 from replace_etcd.models.phase import Phase
-from replace_etcd.record.by_hand import instructions
 from replace_etcd.recovery.volumes import volume
 from replace_etcd.settings import Settings
 from tests.support.doubles.records import record

@@ -4,19 +4,19 @@ import json
 
 import pytest
 
+from replace_etcd.diagnosis.survey import direct
+from replace_etcd.diagnosis.survey.unfinished import find_unfinished
 from replace_etcd.kubernetes.cluster import CONFIG_MAP, POD
+from replace_etcd.kubernetes.record.letting_go import find_deleted
 from replace_etcd.models.errors import UnknownRecord
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.record import FORMAT, RECORD
-from replace_etcd.preflight.template import describe
-from replace_etcd.record.letting_go import find_deleted
+from replace_etcd.replacement.preflight.template import describe
 from replace_etcd.stored import record_from
-from replace_etcd.survey import direct
-from replace_etcd.survey.unfinished import find_unfinished
 from tests.support.doubles import stateful_sets as sets
 from tests.support.doubles.records import record
 from tests.support.scripted.declared import DECLARED
-from tests.unit.survey.admin_cluster import AdminCluster
+from tests.unit.diagnosis.survey.admin_cluster import AdminCluster
 from tests.unit.wiring.cases import STEPS
 from tests.unit.wiring.world import World, answers
 

@@ -13,12 +13,11 @@ from replace_etcd.audit.store import AuditStore
 from replace_etcd.audit.summary import with_summary
 from replace_etcd.audit.views import Filters
 from replace_etcd.cli.render.audit import print_details
+from replace_etcd.kubernetes.record.by_hand import instructions
 from replace_etcd.models import kinds
 from replace_etcd.models.record import RECORD
-from replace_etcd.record.by_hand import instructions
 from replace_etcd.settings import Settings
-from replace_etcd.temporal.encryption import Encryption
-from replace_etcd.temporal.encryption_keys import KeyFile
+from replace_etcd.temporal.encryption import Encryption, KeyFile
 from tests.support.releases.kept import KEY_FILE, RELEASES, STATE, attributes, histories_of, result_of
 
 COUNTS = {

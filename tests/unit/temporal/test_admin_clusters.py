@@ -7,7 +7,7 @@ from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.runs.answers import user_cluster_of
 from replace_etcd.settings import Settings
 from replace_etcd.temporal import replacements
-from replace_etcd.temporal.admin_clusters import belongs_to_another_admin_cluster
+from replace_etcd.temporal.names import belongs_to_another_admin_cluster
 from replace_etcd.temporal.service import schedule_id
 
 ONE = ReplacementRequest(user_cluster="one")

@@ -16,11 +16,11 @@ from unittest.mock import patch
 from temporalio import workflow
 from temporalio.exceptions import ActivityError, ApplicationError, CancelledError
 
+from replace_etcd.models.answers import question_id, update_id
 from replace_etcd.models.errors import ALWAYS_FINAL, FINAL
 from replace_etcd.models.phase import Phase, further
-from replace_etcd.models.shown_question import question_id, update_id
 from replace_etcd.models.steps import StepResult
-from replace_etcd.steps.step import options_of
+from replace_etcd.runs.step import options_of
 from tests.support.scripted.declared import REPORTING
 from tests.unit.wiring.clock import Stuck, run_skipping_waits
 from tests.unit.wiring.memory_cluster import NOW

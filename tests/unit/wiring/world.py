@@ -20,23 +20,23 @@ from temporalio.exceptions import ApplicationError
 from temporalio.testing import ActivityEnvironment
 
 from replace_etcd.etcd.joining import NewMember
+from replace_etcd.etcd.snapshot import on_worker
 from replace_etcd.etcd.survivors import Survivors
 from replace_etcd.etcd.template import StatefulSetTemplate
 from replace_etcd.kubernetes.cluster import CONFIG_MAP, POD
 from replace_etcd.kubernetes.objects import Resource
-from replace_etcd.membership.refusals import Refusals
+from replace_etcd.kubernetes.record.config_map import new_record, record_data
+from replace_etcd.kubernetes.record.fence import Attempt
+from replace_etcd.membership.successors import Refusals
 from replace_etcd.models.errors import ReplacementError
 from replace_etcd.models.record import TAKEN_BY_HAND
 from replace_etcd.models.recovery import RecoveryRequest, RecoveryTarget
 from replace_etcd.models.steps import Fence
 from replace_etcd.models.target import ReplacementTarget
-from replace_etcd.record.config_map import new_record, record_data
-from replace_etcd.record.fence import Attempt
 from replace_etcd.recovery import for_recovery
 from replace_etcd.recovery.volumes.volume import MemberVolume
+from replace_etcd.runs.toolbox import TemporalIdentity, Toolbox
 from replace_etcd.settings import Settings
-from replace_etcd.snapshot import on_worker
-from replace_etcd.steps.toolbox import TemporalIdentity, Toolbox
 from replace_etcd.stored import record_from
 from replace_etcd.temporal.runs import Chain
 from tests.support.activity_harness import ScriptedRuns

@@ -7,7 +7,7 @@ from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Member
 from replace_etcd.models.request import Approval, NodeDown
 from replace_etcd.models.target import ReplacementTarget
-from replace_etcd.runs.replacement_effects import digest_of_effects
+from replace_etcd.runs.approval import digest_of_effects
 from tests.support.doubles.planning import resumed_with_silent
 from tests.support.doubles.records import record
 from tests.support.scripted.script import TARGET

@@ -10,7 +10,7 @@ import pytest
 from temporalio import workflow
 from temporalio.exceptions import ActivityError, CancelledError
 
-from activities.node import NodeActivities as Node
+from activities.replacement.node import NodeActivities as Node
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.steps import LeftInPlace, StepResult
 from tests.support.scripted.script import TARGET

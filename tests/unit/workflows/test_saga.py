@@ -9,7 +9,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from activities.node import NodeActivities as Node
+from activities.replacement.node import NodeActivities as Node
 from tests.support.scripted.declared import ACTIVITIES, DECLARED
 from workflows.engine.saga import Saga, roll_back
 from workflows.recovery.steps import saga as saga_of_recovery
@@ -25,7 +25,7 @@ PROCEDURES = [
     ),
 ]
 FORGOTTEN = """
-from activities.node import NodeActivities as Node
+from activities.replacement.node import NodeActivities as Node
 from workflows.{kind}.steps import saga
 
 @saga.compensation(undoes=[Node.let_survivors_start])
@@ -47,9 +47,9 @@ CALLS = {
     "recovery.steps.run_compensation(Data.discard_restored_data, pods='a')": 'Argument "pods" to "PodsInput"',
 }
 CALLER = """\
-from activities.etcd_members import EtcdMemberActivities as Members
-from activities.node import NodeActivities as Node
-from activities.recovery_data import RecoveryDataActivities as Data
+from activities.replacement.etcd_members import EtcdMemberActivities as Members
+from activities.replacement.node import NodeActivities as Node
+from activities.recovery.data import RecoveryDataActivities as Data
 from workflows.recovery.run import Run as Recovery
 from workflows.replacement.run import Run
 async def procedure(run: Run, recovery: Recovery) -> None:

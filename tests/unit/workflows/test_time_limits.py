@@ -10,7 +10,7 @@ from temporalio.testing import ActivityEnvironment
 from replace_etcd.models.errors import NotYet
 from replace_etcd.models.request import Limits
 from replace_etcd.models.steps import StepResult
-from replace_etcd.steps.step import MONTH, RequestLimit, step
+from replace_etcd.runs.step import MONTH, RequestLimit, step
 from tests.support.scripted.declared import DECLARED
 from tests.support.temporal.step_errors import error_for_temporal
 from workflows.engine.activities import MAXIMUM_RETRY_INTERVAL, Timeouts, timeouts_of

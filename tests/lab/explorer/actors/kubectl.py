@@ -3,7 +3,7 @@
 from lab.fixture.names import DISRUPTION_BUDGET, STATEFUL_SET
 from lab.kube_client import ApiError, Json
 from replace_etcd.kubernetes.objects import Pod
-from replace_etcd.kubernetes.pods import gate
+from replace_etcd.kubernetes.pods import gated_pod
 from replace_etcd.kubernetes.shapes.pod_template import read_pointer
 from replace_etcd.models.phase import PAST_THE_REMOVAL, REJOINED, Phase
 from tests.lab.explorer.actors import Actor
@@ -39,7 +39,7 @@ async def delete_pod(context: RunContext, fault: Fault) -> str:
 async def delete_utility_pod(context: RunContext, fault: Fault) -> str:
     """Somebody tidies up. In place, the learner Pod does the utility Pod's work."""
     learner = await context.kube.find("pods", f"{context.replica}-learner", context.place.namespace)
-    if learner and gate.is_closed(Pod(learner)):
+    if learner and gated_pod.is_closed(Pod(learner)):
         return await _delete(context, "pods", learner["metadata"]["name"])
     return await _delete(context, "pods", f"etcd-utility-{context.replica.rpartition('-')[2]}")
 

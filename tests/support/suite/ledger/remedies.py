@@ -8,7 +8,7 @@ ROOT = Path(__file__).parents[4]
 PRODUCT = ("replace_etcd", "activities", "workflows")
 NOT_BUILDERS = (
     "models.stored_",
-    "preflight.facts.remedy_to_edit",
+    "replacement.preflight.facts.remedy_to_edit",
     "membership.planned_stops._refusals",
 )
 """These only pass on the commands that another function, or an earlier release, has built."""
@@ -24,9 +24,9 @@ ONLY_READ = (
     "diagnosis.next_action._",
     "diagnosis.next_action.next_action",
     "diagnosis.advice.outside_template.dns_pods",
-    "drill.members.remedy_to_diagnose",
-    "preflight.attempt.remedy_for_failed_check",
-    "survey.direct.next_step",
+    "replacement.drill.members.remedy_to_diagnose",
+    "replacement.preflight.attempt.remedy_for_failed_check",
+    "diagnosis.survey.direct.next_step",
 )
 """These add a command that shows a pod, a log, a plan, a new diagnosis or whether the API server is ready."""
 NEEDS_CSI = ("diagnosis.advice.outside_template.expansion",)

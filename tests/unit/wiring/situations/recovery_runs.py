@@ -6,15 +6,18 @@ from replace_etcd.models.phase import IRREVERSIBLE
 from replace_etcd.models.plan import Resume
 from replace_etcd.models.recovery import LostNode
 from replace_etcd.models.recovery_steps import (
+    CompactionDone,
+    Defragmented,
     MembersObserved,
     PlanConfirmed,
     QuorumReached,
+    Restarted,
     SourceConfirmed,
     SwitchedVolumes,
     TargetUpdated,
+    TemplateChanged,
     Verified,
 )
-from replace_etcd.models.repair_steps import CompactionDone, Defragmented, Restarted, TemplateChanged
 from replace_etcd.models.steps import PreflightResult, SnapshotTaken
 from tests.support.scripted.script import PLAN, VOTERS
 from tests.unit.wiring.in_memory_temporal import planned

@@ -6,7 +6,7 @@ from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import DrainedPod, Resume
 from replace_etcd.models.request import Approval, NodeDown
 from replace_etcd.models.steps import ApprovalChecked, NodeTaken
-from replace_etcd.runs.replacement_effects import digest_of_effects
+from replace_etcd.runs.approval import digest_of_effects
 from tests.support.scripted.script import TARGET
 from tests.unit.wiring.in_memory_temporal import Fails, meanwhile, person, planned, request, results
 from tests.unit.wiring.runs import cases, disturbed_by

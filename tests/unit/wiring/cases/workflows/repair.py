@@ -3,9 +3,8 @@
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.healer import Healer
 from replace_etcd.models.recovery import Procedure
-from replace_etcd.models.recovery_steps import QuorumReached
+from replace_etcd.models.recovery_steps import QuorumReached, Restarted, TemplateChanged
 from replace_etcd.models.repair import Repair, Space
-from replace_etcd.models.repair_steps import Restarted, TemplateChanged
 from tests.unit.wiring.in_memory_temporal import Fails, meanwhile, person, results
 from tests.unit.wiring.runs import cases
 from tests.unit.wiring.situations.cluster import FIRST, LAST, REPLICA
