@@ -1,5 +1,7 @@
-"""What a run means to a person, for every medium: the command line, the API, the pages, the Web UI and Events.
+"""What every run is made of, and what a run means to a person.
 
-`view` has the state of one run, `situations` what a run reports, and `answers` the questions and their answers.
-`web_ui` renders them for Temporal's Web UI. Workflow code imports the modules other than `view`, so they do no I/O.
+`step` declares an activity, `toolbox` has its dependencies, and `step_errors` converts its errors.
+
+`view` has the state of one run for every medium, `situations` what a run reports, and `answers` the questions and their
+answers. `web_ui` renders them for Temporal's Web UI. Workflow code imports the last three, so they do no I/O.
 """

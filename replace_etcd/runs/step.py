@@ -9,6 +9,7 @@ quickly.
 
 import asyncio
 import functools
+import inspect
 import typing
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import asynccontextmanager, contextmanager, suppress
@@ -153,6 +154,11 @@ def options_of(declared: Callable[..., Any]) -> StepOptions:
     """Return the options that a step was declared with."""
     options: StepOptions = getattr(declared, "step_options")  # noqa: B009
     return options
+
+
+def steps_of(group: object) -> list[Callable[..., Any]]:
+    """Return the methods of a class, or of its instance, that are declared as steps."""
+    return [method for _, method in inspect.getmembers(group, lambda each: hasattr(each, "step_options"))]
 
 
 def _must_not_be_from_before_a_reset(arguments: tuple[object, ...]) -> None:

@@ -27,8 +27,7 @@ OF_THE_SURROUNDINGS = {
     "replace_etcd.audit.schema": ("AuditUnavailable",),
     "replace_etcd.kubernetes.client.configuration": ("ConfigException",),
     "replace_etcd.kubernetes.client.websocket": ("ConnectionBroken",),
-    "replace_etcd.temporal.encryption": ("CannotDecrypt",),
-    "replace_etcd.temporal.encryption": ("BadKeys",),
+    "replace_etcd.temporal.encryption": ("CannotDecrypt", "BadKeys"),
     "replace_etcd.temporal.service": ("NotReady",),
 }
 """By module, the errors of the network, the cluster, Temporal, the audit database and the machine."""

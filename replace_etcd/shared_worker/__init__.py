@@ -1,1 +1,1 @@
-"""Checks of our own installation: its permissions and its settings."""
+"""What a worker needs to serve a team for months: its process, the upkeep of its namespace, and its monitoring."""

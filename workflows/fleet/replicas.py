@@ -23,7 +23,7 @@ from workflows.engine.activities import start
 from workflows.engine.errors import failure_of
 
 with workflow.unsafe.imports_passed_through():
-    from activities.engine.runs import ReplacementRunActivities as Runs
+    from activities.fleet import ReplacementRunActivities as Runs
     from activities.inspections.etcd_clusters import SurveyActivities
     from activities.replacement.preflight import PreflightActivities
     from replace_etcd.models import changed, kinds

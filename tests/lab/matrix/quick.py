@@ -14,6 +14,7 @@ from functools import partial
 from pathlib import Path
 
 import worker
+from replace_etcd.runs.step import steps_of
 from tests.lab.matrix.cells import Cell, Row, Way, cells
 from tests.lab.matrix.full import key_of, table
 from tests.lab.matrix.matrix import CLEAN, Result, a_matrix
@@ -56,7 +57,7 @@ ELSEWHERE = {
 
 def activities() -> set[str]:
     """Every activity of the product, by the worker's own list."""
-    return {method.__name__ for group in worker.STEPS for method in worker.ACTIVITIES[group]}
+    return {method.__name__ for group in worker.STEPS for method in steps_of(group)}
 
 
 def report(cell: Cell, said: str) -> None:

@@ -3,11 +3,11 @@
 from datetime import timedelta
 
 import worker
-from replace_etcd.runs.step import StepOptions, options_of
+from replace_etcd.runs.step import StepOptions, options_of, steps_of
 from workflows.recovery.steps import saga as saga_of_recovery
 from workflows.replacement.steps import saga as saga_of_replacement
 
-ACTIVITIES = {method.__name__: method for group in worker.STEPS for method in worker.ACTIVITIES[group]}
+ACTIVITIES = {method.__name__: method for group in worker.STEPS for method in steps_of(group)}
 DECLARED: dict[str, StepOptions] = {name: options_of(activity) for name, activity in ACTIVITIES.items()}
 UNDONE_BY = {
     name: {

@@ -6,7 +6,7 @@ from contextlib import asynccontextmanager
 from temporalio.client import Client
 from temporalio.worker import UnsandboxedWorkflowRunner, Worker
 
-from activities.engine.runs import ReplacementRunActivities
+from activities.fleet import ReplacementRunActivities
 from replace_etcd.models.failed_replicas import RunningReplacements
 from replace_etcd.models.survey import Health, Replacement, SurveyedEtcd, SurveyedMember, SurveyResult
 from replace_etcd.temporal.names import waits_of

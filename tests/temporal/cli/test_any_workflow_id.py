@@ -12,7 +12,7 @@ from temporalio.client import Client
 from temporalio.service import RPCError, RPCStatusCode
 from temporalio.testing import ActivityEnvironment
 
-from activities.engine.runs import ReplacementRunActivities
+from activities.fleet import ReplacementRunActivities
 from replace_etcd.api.settings import AlertAction
 from replace_etcd.models import kinds
 from replace_etcd.models.failed_replicas import RunningQuery

@@ -17,9 +17,9 @@ from temporalio.client import (
 from temporalio.service import RPCError, RPCStatusCode
 from temporalio.worker import UnsandboxedWorkflowRunner, Worker
 
-import worker
 from replace_etcd.models.janitor import WORKFLOW_TYPE
 from replace_etcd.settings import Settings
+from replace_etcd.shared_worker import serving
 from replace_etcd.temporal.service import SCHEDULE, ensure_schedule
 from tests.temporal.client.conftest import Temporal
 
@@ -131,8 +131,8 @@ async def test_schedule_is_written_later_if_the_server_has_just_started(
         return await create(*request, **options)
 
     monkeypatch.setattr(temporal.client.workflow_service, "create_schedule", serve_later)
-    monkeypatch.setattr(worker, "SCHEDULE_RETRY_SECONDS", 0.01)
+    monkeypatch.setattr(serving, "SCHEDULE_RETRY_SECONDS", 0.01)
     with capture_logs() as logs:
-        await worker.ensure_schedule(temporal.client, Settings(), asyncio.Event())
+        await serving.ensure_schedule(temporal.client, Settings(), asyncio.Event())
     assert [line["event"] for line in logs] == ["the janitor's Schedule is not written yet"] * 2
     assert await is_there(temporal)

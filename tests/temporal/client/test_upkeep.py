@@ -4,6 +4,7 @@ import asyncio
 import uuid
 from contextlib import ExitStack, asynccontextmanager, suppress
 from datetime import timedelta
+from functools import partial
 from unittest.mock import patch
 
 import pytest
@@ -16,6 +17,7 @@ import worker
 from lab.temporal_server import DYNAMIC_CONFIG, running_temporal
 from replace_etcd.settings import Settings
 from replace_etcd.shared_worker import upkeep
+from replace_etcd.shared_worker.serving import serve
 from replace_etcd.temporal import replacements, requirements, service
 from tests.support.doubles.old_snapshots import OURS, Cluster, aged
 from tests.support.temporal.guarded_temporal import ONE_NAMESPACE_MAY_NOT, guarded
@@ -104,7 +106,8 @@ async def serving(client, settings=SETTINGS, cluster=None):
     """Run the worker without a Kubernetes cluster, and yield its log."""
     stop = asyncio.Event()
     with capture_logs() as log:
-        task = asyncio.create_task(worker.serve(client, cluster, settings, stop))
+        workers = partial(worker.shared_workers, client, cluster, settings)
+        task = asyncio.create_task(serve(client, cluster, settings, stop, workers))
 
         async def is_ready():
             return task.done() or events(log, "worker ready")

@@ -3,14 +3,18 @@
 import re
 
 import worker
+from activities.fleet import ReplacementRunActivities
 from replace_etcd.audit.summary import summary_of
 from replace_etcd.audit.views import details_of
 from replace_etcd.models.audit import EventKind
 from replace_etcd.models.result import Outcome
+from replace_etcd.runs.step import steps_of
 from tests.support.audit.audit_store import Run
 from tests.support.repository.sources import sources
 
-REGISTERED = {method.__name__ for methods in worker.ACTIVITIES.values() for method in methods}
+REGISTERED = {
+    method.__name__ for group in (*worker.STEPS, ReplacementRunActivities) for method in steps_of(group)
+}
 UNRECORDED_CALLS = {"start", "_start_watchdog", "_take_over"}
 """These functions start an activity without the runner of steps, so the audit gets no event."""
 

@@ -11,12 +11,12 @@ import trustme
 from structlog.testing import capture_logs
 from typer.testing import CliRunner
 
-import worker
 from replace_etcd.api import tokens
 from replace_etcd.cli import invocation
 from replace_etcd.cli.app import app
 from replace_etcd.runtime import logs
 from replace_etcd.settings import Settings
+from replace_etcd.shared_worker import serving
 from replace_etcd.shared_worker.monitoring import collector
 from tests.support.network.addresses import refused_address
 from tests.support.waiting import until
@@ -109,7 +109,7 @@ def test_audit_in_postgresql_names_its_extra(monkeypatch, command):
 async def test_worker_logs_a_missing_extra_and_reports_it_as_a_metric(monkeypatch):
     monkeypatch.setitem(sys.modules, "psycopg", None)
     with capture_logs() as logged:
-        async with worker._checked_audit(Settings(audit="postgresql:///audit")) as audit:
+        async with serving._checked_audit(Settings(audit="postgresql:///audit")) as audit:
 
             async def has_logged():
                 return logged

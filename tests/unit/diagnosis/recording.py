@@ -92,7 +92,7 @@ def _decoded(stored):  # noqa: PLR0911
         return stored
     if "$" not in stored:
         return {key: _decoded(each) for key, each in stored.items()}
-    kind = resolve_name(stored["$"].replace("replace_etcd.errors:", "replace_etcd.models.errors:"))
+    kind = resolve_name(stored["$"])
     value = _decoded(stored["value"])
     if issubclass(kind, BaseModel):
         return kind.model_validate(value)

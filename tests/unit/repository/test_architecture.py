@@ -12,7 +12,7 @@ OF_THE_LAB = ("replace_etcd/cli/commands/demo", "replace_etcd/cli/options.py")
 
 
 def test_activities_has_only_classes_of_activities() -> None:
-    for file in (ROOT / "activities").glob("*.py"):
+    for file in (ROOT / "activities").rglob("*.py"):
         classes = [node.name for node in ast.parse(file.read_text()).body if isinstance(node, ast.ClassDef)]
         assert [name for name in classes if not name.endswith("Activities")] == [], file
 

@@ -15,6 +15,7 @@ from replace_etcd.models.janitor import WORKFLOW_TYPE
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.request import Limits, ReplacementRequest
 from replace_etcd.models.result import Outcome, Progress
+from replace_etcd.runs.step import steps_of
 from replace_etcd.settings import Settings
 from replace_etcd.temporal import search_attributes, service
 from replace_etcd.temporal.names import waits_of
@@ -43,7 +44,7 @@ def sentence(text: str, opening: str) -> str:
 
 
 def activity_names() -> set[str]:
-    return {method.__name__ for group in worker.STEPS for method in worker.ACTIVITIES[group]}
+    return {method.__name__ for group in worker.STEPS for method in steps_of(group)}
 
 
 def definition() -> workflow._Definition:

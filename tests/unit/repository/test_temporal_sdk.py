@@ -13,6 +13,7 @@ import temporalio
 
 import activities
 import worker
+from replace_etcd.runs.step import steps_of
 from tests.support.repository.sources import PRODUCT, ROOT, sources
 
 OF_OTHER_LIBRARIES = {"_asdict", "_replace", "_exit"}
@@ -74,14 +75,9 @@ def test_product_uses_no_private_name_of_the_sdk():
     assert {path: names for path, source in files.items() if (names := private_uses(source))} == {}
 
 
-def test_worker_lists_each_step_once_under_its_class():
-    modules = [import_module(f"activities.{each.name}") for each in pkgutil.iter_modules(activities.__path__)]
+def test_worker_gets_each_class_of_activities_once():
+    modules = [import_module(each.name) for each in pkgutil.walk_packages(activities.__path__, "activities.")]
     groups = {group for module in modules for _, group in inspect.getmembers(module, inspect.isclass)}
-    declared = [
-        (group.__name__, name)
-        for group in groups
-        for name, method in [*vars(group).items()]
-        if hasattr(method, "step_options")
-    ]
-    listed = [(group.__name__, each.__name__) for group, steps in worker.ACTIVITIES.items() for each in steps]
-    assert sorted(listed) == sorted(declared), "list each step in ACTIVITIES of worker.py"
+    declared = [group.__name__ for group in groups if steps_of(group)]
+    listed = [group.__name__ for group in (*worker.STEPS, worker.ReplacementRunActivities)]
+    assert sorted(listed) == sorted(declared), "list each class in the ACTIVITIES of its folder"

@@ -1,32 +1,16 @@
 """Every step that a person can watch has words."""
 
-import inspect
-import pkgutil
-from importlib import import_module
-
-import activities
 from replace_etcd.models.step_words import STEP_WORDS
+from tests.support.scripted.declared import ACTIVITIES
 
-WITHOUT_A_RUN = {
-    "audit_log",
-    "discovery",
-    "doctor",
-    "drill",
-    "etcd_health",
-    "janitor",
-    "notifications",
-    "runs",
-}
+WITHOUT_A_RUN = {"audit_log", "doctor", "drill", "etcd_clusters", "janitor", "notifications", "runs"}
 IN_THE_BACKGROUND = {"stand_guard", "let_survivors_start", "look_after_etcd", "let_go_of_deleted_etcd"}
 ONLY_IN_STORED_AUDITS = {"delete_pod_disruption_budget"}
 
 
 def test_every_step_of_a_replacement_or_a_recovery_has_words():
-    names = {each.name for each in pkgutil.iter_modules(activities.__path__)} - WITHOUT_A_RUN
-    modules = [import_module(f"activities.{name}") for name in names]
-    classes = [each for module in modules for _, each in inspect.getmembers(module, inspect.isclass)]
     steps = {
-        name for each in classes for name, step in [*vars(each).items()] if hasattr(step, "step_options")
+        name for name, step in ACTIVITIES.items() if step.__module__.rpartition(".")[2] not in WITHOUT_A_RUN
     }
     table = "STEP_WORDS in replace_etcd/models/step_words.py"
     assert steps - IN_THE_BACKGROUND - set(STEP_WORDS) == set(), f"add the words of these steps to {table}"
