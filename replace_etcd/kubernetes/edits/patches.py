@@ -21,7 +21,7 @@ type Change[R: Resource] = Callable[[R | None], Patch]
 
 
 class ChangePermit(Protocol):
-    """The permission to change the cluster, checked before each change. `kubernetes.record.fence.Attempt` implements it."""
+    """The permission to change the cluster, checked before each change. The fence's `Attempt` implements it."""
 
     async def check_before_change(self) -> None:
         """Raise if another attempt has the record now; otherwise count one change as in flight."""

@@ -330,8 +330,8 @@ def _charged(pod: Pod) -> Amounts:
     charged = {"count/pods": Decimal(1)}
     if not pod.has_ended:
         charged |= {"pods": Decimal(1), **demands(pod)}
-        for field in ("requests", "limits"):
-            charged |= {f"{field}.{name}": amount for name, amount in demands(pod, field).items()}
+        for kind in ("requests", "limits"):
+            charged |= {f"{kind}.{name}": amount for name, amount in demands(pod, kind).items()}
     return charged
 
 

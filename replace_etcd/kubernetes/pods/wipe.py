@@ -213,7 +213,7 @@ Keeping the data (`$8`)
     be the only copy of some writes. So it is kept as well, with its inode in the directory's name.
 
     A history gets the link `LAST_HISTORY`, and an empty subdirectory with the history's own name. In an image without a
-    shell, `diagnosis/observation/kept_data.py` can only test whether a path exists; the subdirectory shows where the link leads.
+    shell, an observation can only test whether a path exists; the subdirectory shows where the link leads.
 
 The deletion
     `member/` is renamed to `.replaced-TOKEN`. On a full disk even that can fail, if the directory has no room for the

@@ -26,7 +26,7 @@ def must_know_earlier_changes(input: FencedInput) -> None:
 
 
 def must_not_be_taken_by_hand(record: Record) -> None:
-    """Raise `LockLost` if a person has taken over, following the record's instructions (`kubernetes.record.by_hand`)."""
+    """Raise `LockLost` if a person has taken over, following the record's instructions (`by_hand.py`)."""
     if record.taken_by_hand:
         raise LockLost(f"{record.taken_by_hand} has taken over the replacement and continues by hand")
 

@@ -35,7 +35,7 @@ DECISIONS = {
         {"etcd.histories": "*", "etcd.raft_entries": "agrees_with"},
         ["etcd/test_histories.py", "etcd/test_history_rules.py"],
     ),
-    "wipe": Decision({"replacement.preflight.history": "*"}, ["preflight/test_history.py"]),
+    "wipe": Decision({"replacement.preflight.history": "*"}, ["replacement/preflight/test_history.py"]),
     "budget": Decision(
         {"kubernetes.edits.disruption_budget": "*"}, ["kubernetes/test_budget_edits.py"], has_requests=True
     ),
@@ -43,11 +43,11 @@ DECISIONS = {
         {"kubernetes.edits.stateful_set": "*"}, ["kubernetes/test_stateful_set_edits.py"], has_requests=True
     ),
     "approval": Decision(
-        {"runs.approval": "*", "runs.approval": "*", "recovery.approval": "*"},
+        {"runs.approval": "*", "recovery.approval": "*"},
         ["runs/test_approval.py", "recovery/test_approval.py"],
     ),
     "sample": Decision(
-        {"etcd.sample": "*", "etcd.sample": "*"},
+        {"etcd.sample": "*"},
         ["etcd/test_sample.py", "etcd/test_sample_verdict.py"],
     ),
     "restoring": Decision(
@@ -60,7 +60,9 @@ DECISIONS = {
     ),
     "removing": Decision(
         {
-            "activities.replacement.etcd_members": "remove_member _accept_* _must_* _check_* _send_* _is_first_* _phase_* _not_*"
+            "activities.replacement.etcd_members": (
+                "remove_member _accept_* _must_* _check_* _send_* _is_first_* _phase_* _not_*"
+            )
         },
         TRANSCRIPTS,
         cases=("[remove_member:",),
@@ -72,10 +74,10 @@ DECISIONS = {
     ),
     "approving": Decision(
         {
-            "workflows.replacement.planning": "why_not_covered _placed_like",
-            "workflows.replacement.planning": "wait_for_approval follow_approval_policy plan_again",
-            "workflows.recover_etcd": "confirm_plan",
-            "workflows.recover_etcd": "_is_still_approved _wait_for_approval",
+            "workflows.replacement.planning": (
+                "why_not_covered _placed_like wait_for_approval follow_approval_policy plan_again"
+            ),
+            "workflows.recover_etcd": "confirm_plan _is_still_approved _wait_for_approval",
             "activities.recovery.planning": "confirm_recovery_plan _refusals _against_* _is_advised_* _has_quorum_*",
         },
         TRANSCRIPTS,

@@ -60,14 +60,18 @@ PREDICTED = {
 }
 UNPREDICTABLE = {
     "the plan has seen the opposite, so somebody has changed it since": """
-        activities/replacement/data_directory:_must_be_removed activities/replacement/data_directory:_volume_must_be_free
+        activities/replacement/data_directory:_must_be_removed
+        activities/replacement/data_directory:_volume_must_be_free
         activities/replacement/dead_node:_must_still_be_down activities/replacement/dead_node:_must_have_no_member
-        activities/replacement/etcd_members:disarm_alarm_of_removed_member activities/replacement/in_place:remove_other_members
+        activities/replacement/etcd_members:disarm_alarm_of_removed_member
+        activities/replacement/in_place:remove_other_members
         activities/replacement/learner_pod:_rehearse
-        activities/replacement/in_place:_keep_stopped activities/replacement/node:_evict activities/replacement/node:_try_to_lock activities/replacement/node:_patch
+        activities/replacement/in_place:_keep_stopped activities/replacement/node:_evict
+        activities/replacement/node:_try_to_lock activities/replacement/node:_patch
         activities/recovery/cluster:_uid_of_etcd activities/recovery/workloads:stop_members
         activities/recovery/workloads:_must_still_be_lost activities/replacement/replica_pod:stop_rollouts
-        activities/replacement/snapshot:_utility_pod activities/replacement/snapshot:take_snapshot activities/replacement/snapshot:copy_snapshot
+        activities/replacement/snapshot:_utility_pod activities/replacement/snapshot:take_snapshot
+        activities/replacement/snapshot:copy_snapshot
         etcd/snapshot/on_worker:directory_errors activities/replacement/utility_pod:_must_be_ours
         diagnosis/waiting:_refresh diagnosis/waiting:_observe diagnosis/waiting:must_be_able_to_have_quorum
         etcd/joining:successor_of etcd/joining:find_member etcd/learner:start etcd/removal:must_have_no_successor
@@ -102,7 +106,8 @@ UNPREDICTABLE = {
         recovery/repair/rollout:_try_template
     """,
     "only a Pod of ours can show this, and it does so while the run can still roll back": """
-        replacement/drill/cluster:_owner replacement/drill/edits:_edits replacement/drill/pods:_in_utility_pod replacement/drill/pods:_connect
+        replacement/drill/cluster:_owner replacement/drill/edits:_edits replacement/drill/pods:_in_utility_pod
+        replacement/drill/pods:_connect
         replacement/drill/pods:_snapshot replacement/drill/pods:_try_new_member
         replacement/utility/examination:_must_administer_etcd replacement/preflight/certificates:check_in_utility_pod
         activities/recovery/data:_start_instead replacement/preflight/history:must_not_be_only_copy

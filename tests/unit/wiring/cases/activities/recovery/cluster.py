@@ -25,7 +25,7 @@ from tests.unit.wiring.transcript import Named
 from tests.unit.wiring.world import InTurn, answers, cases, fence, gone, members, put, target
 
 denied = answers(
-    {"identity.cluster_id": "c", "cluster.read_log": ""},
+    {"first_ids.cluster_id": "c", "cluster.read_log": ""},
     try_other_accesses=Named(
         "",
         etcdctl=None,

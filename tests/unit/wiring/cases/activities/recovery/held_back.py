@@ -25,7 +25,7 @@ def refused_pods(*pods):
         raise NoProgress("no quota")
 
     return answers(
-        {"verdicts.has_quorum": InTurn(False, True)},
+        {"held_back.has_quorum": InTurn(False, True)},
         Refusals=Named("", lasting=pods, observe=ready(None), raise_if_lasting=give_up),
     )
 
@@ -38,20 +38,20 @@ CASES = [
         with_service,
         gone(POD, LAST),
         no_controllers,
-        answers({"verdicts.has_quorum": True, "verdicts.is_settled": True}),
+        answers({"held_back.has_quorum": True, "held_back.is_settled": True}),
         also={
             "after a scale-down": [part("held_back", replicas=3), stateful_set(replicas=1)],
             "beside a doubtful voter": [
                 part("held_back", doubtful_voters=[FIRST]),
-                answers({"verdicts.is_election_open": InTurn(True, False), "verdicts.starting_pods": []}),
+                answers({"held_back.is_election_open": InTurn(True, False), "held_back.starting_pods": []}),
             ],
             "the newest member does not start": [
                 part("held_back", doubtful_voters=[FIRST]),
-                answers({"verdicts.is_election_open": True, "verdicts.starting_pods": [REPLICA]}),
+                answers({"held_back.is_election_open": True, "held_back.starting_pods": [REPLICA]}),
             ],
-            "a member is Ready late": [answers({"verdicts.is_settled": InTurn(False, True)})],
+            "a member is Ready late": [answers({"held_back.is_settled": InTurn(False, True)})],
             "no quorum comes": [
-                answers({"verdicts.has_quorum": False}, action_instead=None, QUORUM_SECONDS=0)
+                answers({"held_back.has_quorum": False}, action_instead=None, QUORUM_SECONDS=0)
             ],
             "a pod is refused": [
                 answers(create_held_back_pods=Creation(failures=[Failure(cause="no quota")]))

@@ -81,7 +81,7 @@ CASES = [
                 target(added_member_id="b2", log_path="wal"),
                 answers({"cluster.stream": DONE}),
             ],
-            "in place": [in_place, new_pod(), held(), answers({"gate.is_unused": True})],
+            "in place": [in_place, new_pod(), held(), answers({"gated_pod.is_unused": True})],
             "the directory has other files": [
                 answers({"cluster.execute": CommandResult("\nother files:/backup.db", "", 0)})
             ],
@@ -129,7 +129,12 @@ CASES = [
                 put(NODE, NODE_2, spec={"unschedulable": None}),
             ],
             "the stopped pod was released": [in_place],
-            "our Pod has run the member": [in_place, new_pod(), held(), answers({"gate.is_unused": False})],
+            "our Pod has run the member": [
+                in_place,
+                new_pod(),
+                held(),
+                answers({"gated_pod.is_unused": False}),
+            ],
         },
     ),
     *cases(

@@ -47,10 +47,10 @@ CASES = [
                 "ContainerTrials.credentials": None,
                 "gated_pod.GatedPod": Named("", manifests=lambda: [GATED]),
                 "lifecycle.until": GATED,
-                "gate.containers_past_the_gate": [],
-                "gate.end_of_utility_container": None,
-                "gate.failed_containers": [],
-                "gate.is_unused": True,
+                "gated_pod.containers_past_the_gate": [],
+                "gated_pod.end_of_utility_container": None,
+                "gated_pod.failed_containers": [],
+                "gated_pod.is_unused": True,
                 "SnapshotInPod.begin_early": None,
             },
             missing_tools=[],
@@ -73,7 +73,7 @@ CASES = [
                 our_pod(LEARNER_POD, "uid-learner"),
                 answers(
                     {
-                        "gate.is_unused": False,
+                        "gated_pod.is_unused": False,
                         "Learner.delete": lambda world, _: gone(POD, LEARNER_POD)(world),
                     }
                 ),
@@ -81,8 +81,8 @@ CASES = [
             "the runbook has left a Pod": [utility, target(stray_utility_uid="uid-utility")],
             "the image lacks a tool": [answers(missing_tools=["find"])],
             "the Pod differs": [answers(differences_from_own_pod=["another sidecar"])],
-            "the gate does not stop etcd": [answers({"gate.containers_past_the_gate": [ETCD]})],
-            "a container fails": [answers({"gate.failed_containers": ["init"]})],
+            "the gate does not stop etcd": [answers({"gated_pod.containers_past_the_gate": [ETCD]})],
+            "a container fails": [answers({"gated_pod.failed_containers": ["init"]})],
             "the Pod is not scheduled": [answers({"lifecycle.until": NotYet("no room")})],
             "the Pod has ended": [
                 answers({"lifecycle.until": GATED.with_fields({"status": {"phase": "Failed"}})})
@@ -90,7 +90,7 @@ CASES = [
             "the utility container has ended": [
                 answers(
                     {
-                        "gate.end_of_utility_container": Named("its end"),
+                        "gated_pod.end_of_utility_container": Named("its end"),
                         "lifecycle.reason_of_end": Failure(cause="no shell"),
                     }
                 )
@@ -119,7 +119,7 @@ CASES = [
                 target(is_removed=True),
                 rejoined,
                 our_pod(LEARNER_POD, "uid-learner"),
-                answers({"gate.is_unused": False}),
+                answers({"gated_pod.is_unused": False}),
             ],
             "the failed pod is gone": [gone(POD, REPLICA)],
             "the other member's volume is not known": [
