@@ -1,7 +1,6 @@
 """Attends a run in local mode: runs its worker, prints its progress, asks its questions, and handles Ctrl-C.
 
-A run advances only while a command attends it, and is suspended otherwise. What depends on the workflow's type is in
-`questions`.
+A run advances only while a command attends it, and is suspended otherwise.
 """
 
 import asyncio

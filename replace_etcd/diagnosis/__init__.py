@@ -1,1 +1,5 @@
-"""Determines why an etcd member has failed, and whether a replacement cures the failure."""
+"""Determines why an etcd or a member has failed, and what cures the failure.
+
+`observation` reads one etcd, and `survey` runs the diagnosis for a command. The rest derives everything from that
+observation: `evidence`, the table of `causes`, `judge.py`, and the one action of `next_action.py`.
+"""

@@ -1,1 +1,1 @@
-"""Everything about etcd itself: running `etcdctl`, reading a cluster's health, quorum, and membership changes."""
+"""Everything about etcd itself: running `etcdctl`, health, quorum, membership changes, and snapshots."""

@@ -1,1 +1,1 @@
-"""Kubernetes: the API client, the edits that a replacement makes, and functions that interpret objects."""
+"""Kubernetes: the API client, the edits and Pods of a run, its record with the fence, and views of objects."""

@@ -68,9 +68,6 @@ def _state_of(found: Resource | None) -> str:
     return next(filter(None, problems), scheduled.message or scheduled.reason)
 
 
-# Recognises the intended error of a container that waits at the gate of `pods/gate.py`.
-
-
 def is_at_gate(status: ContainerStatus) -> bool:
     """Whether the container waits with the kubelet's error "missing value for" the gate's variable."""
     return GATE_VARIABLE in status.waiting.message

@@ -3,7 +3,7 @@
 A running container runs its preStop hook, which may remove the member, delete the data, or leave a file for which the
 next start deletes the data. And a start script that had been quiet runs again in the next pod. The guard does not try
 to predict such scripts. It compares the data with the survivors' data *before* the stop, and the record notes what
-the stop has set off, so that `failed_pod_release.py` can keep the next pod from starting.
+the stop has set off, so that a rollback can keep the next pod from starting.
 
 A container in a crash loop runs no hook during its back-off, and has run its start script many times already. So that
 pod is stopped during a back-off, and needs no comparison.
@@ -246,7 +246,7 @@ def _unknown(why: str) -> JudgedVolume:
     return JudgedVolume(Comparison(Relation.UNKNOWN, why), [])
 
 
-# Decides whether a rollback may let the failed member's pod start again, after `failed_pod_stop.py` has let it stop.
+# Decides whether a rollback may let the failed member's pod start again.
 #
 # What a preStop hook has left on the volume is not known, even if the hook has failed. And a start script may delete
 # the data, above all that of a member that is not listed. So the pod stays stopped after a hook, on unproved data, and

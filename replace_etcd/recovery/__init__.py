@@ -1,8 +1,8 @@
 """The logic behind `RecoverEtcd`, the workflow that restores or repairs an etcd (docs/concepts/recovery.md).
 
-Each procedure has a folder: `restore`, `kept_data` (undo and deletion), `repair`, `members`, `password`, `peer_urls`
-and `held_back`. In each, `__init__` names the files, the activities and the workflow's file, `plan` makes the checks
-and the lines of the plan, and `verdicts` has the decisions that the activities make between their reads.
+Each procedure has a folder or a module: `restore`, `repair`, `members`, `password`, `kept_data` (undo and deletion),
+`peer_urls` and `held_back`. It makes the checks and the lines of the plan, and has the decisions that the activities
+make between their reads.
 
 Two modules stand above the procedures: `selection` chooses the least invasive one, and `other_runs` judges the records
 of other runs. All other modules are shared by the procedures:

@@ -63,7 +63,9 @@ async def find_clients(
     for kind in (*SCALABLE.values(), DAEMON_SET, CRON_JOB):
         for workload in await _list_workloads(cluster, kind, namespace, clients):
             is_inside = workload.namespace == namespace
-            text = _text_of_options(workload.template)
+            text = json.dumps(
+                [container.only("command", "args", "env") for container in workload.template.all_containers]
+            )
             if is_inside:
                 text += await _text_of_config_maps(cluster, namespace, workload.template, config_maps)
             uses_etcd = re.search(from_inside if is_inside else from_anywhere, text)
@@ -116,10 +118,6 @@ async def _list_workloads(
         return []  # the API server does not serve this kind
     clients.not_searched.append(f"{kind.kind}s of other namespaces")
     return inside
-
-
-def _text_of_options(template: PodTemplate) -> str:
-    return json.dumps([container.only("command", "args", "env") for container in template.all_containers])
 
 
 async def _text_of_config_maps(

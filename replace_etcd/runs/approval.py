@@ -73,7 +73,7 @@ def not_approved(statements: Sequence[str], namespace: str) -> Failure:
     return Failure(cause=CHANGED_SINCE_APPROVAL, findings=[*statements], remedies=[remedy])
 
 
-# The effects of a replacement's plan, which `approval.py` compares.
+# The effects of a replacement's plan.
 
 
 def effects_of(target: ReplacementTarget) -> Effects:

@@ -10,14 +10,19 @@ from replace_etcd.models.in_words import counted
 
 ROOT = Path(__file__).parents[2]
 OF_EVERY_RUN = (
-    *(f"replace_etcd/{name}" for name in ("diagnosis", "etcd", "kubernetes", "observation", "preflight")),
-    *(f"replace_etcd/{name}" for name in ("record", "recovery", "snapshot", "survey")),
+    *(f"replace_etcd/{name}" for name in ("diagnosis", "etcd", "kubernetes", "recovery", "replacement")),
     "activities",
 )
 VENDORS_WORDS = re.compile(r"user cluster|admin cluster|kubeception", re.IGNORECASE)
-ONLY_ON_GKE = {"admin_cluster.py", "known_shapes.py", "namespace.py", "old_pod.py"}
+ONLY_ON_GKE = {"preflight/admin_cluster", "preflight/old_pod", "shapes/known_shapes", "observation/namespace"}
 WORKER = re.compile(r"\bworker")
-ONLY_WITH_A_SHARED_WORKER = {"admin_cluster.py", "doctor.py", "drain.py", "old_pod.py", "survivors.py"}
+ONLY_WITH_A_SHARED_WORKER = {
+    "preflight/admin_cluster",
+    "preflight/old_pod",
+    "preflight/survivors",
+    "inspections/doctor",
+    "edits/drain",
+}
 FILE_OF_OURS = re.compile(r"\b(docs|deploy)/")
 
 
@@ -27,7 +32,7 @@ def _string_literals():
         docstrings = {node.value for node in nodes if isinstance(node, ast.Expr)}
         for node in nodes:
             if isinstance(node, ast.Constant) and isinstance(node.value, str) and node not in docstrings:
-                yield path.name, node.value
+                yield f"{path.parent.name}/{path.stem}", node.value
 
 
 @pytest.fixture(scope="module")
@@ -38,7 +43,7 @@ def messages():
 @pytest.mark.parametrize(
     ("words", "allowed"),
     [
-        (VENDORS_WORDS, {*ONLY_ON_GKE, "doctor.py"}),
+        (VENDORS_WORDS, {*ONLY_ON_GKE, "inspections/doctor"}),
         (WORKER, ONLY_WITH_A_SHARED_WORKER),
         (FILE_OF_OURS, set()),
     ],

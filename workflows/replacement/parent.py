@@ -3,7 +3,7 @@
 The parent asks people once for all replicas, and sends one notification when all replacements have ended.
 
 The replacement makes its own plan, so the parent passes two hashes of the approved plan. `digest` is of the whole
-target. `digest_without_node` is of the plan's effects (`approval.py`), which stay the same if the pod is created again
+target. `digest_without_node` is of the plan's effects, which stay the same if the pod is created again
 or the node is deleted.
 """
 

@@ -1,7 +1,7 @@
 """Runs the preflight: before the first change, after an approval, and whenever a run continues after a wait.
 
 A plan that is not refused has a target. The run adopts that target for all later steps, unless the approval does not
-cover the new plan (`approval.py`). "Moved" is the error type for a cluster that no longer matches the plan.
+cover the new plan. "Moved" is the error type for a cluster that no longer matches the plan.
 """
 
 from datetime import timedelta

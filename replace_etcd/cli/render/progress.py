@@ -356,7 +356,7 @@ def attempt_note(
     """The number of a repeated attempt with the last error, and the last heartbeat, as markup."""
     if attempt is None:
         return ""
-    failed = _failure_of(attempt)
+    failed = attempt.detailed_failure or Failure(cause=attempt.failure)
     failure = _literal(text_of(failed) if with_commands else failed.description)
     words = _literal(
         one_line(text_of(attempt.report or attempt.words)) if with_commands else attempt.words_before_commands
@@ -367,10 +367,6 @@ def attempt_note(
     if silence > OVERDUE_HEARTBEAT_SECONDS:
         heartbeat += f" [yellow](last heartbeat {silence:.0f} s ago)[/]"
     return f"{error}{heartbeat}"
-
-
-def _failure_of(attempt: AttemptStatus) -> Failure:
-    return attempt.detailed_failure or Failure(cause=attempt.failure)
 
 
 def print_question(

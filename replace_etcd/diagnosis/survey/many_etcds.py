@@ -285,7 +285,7 @@ def _trusting_readiness(observed: Observation) -> Observation:
 
 # Derives the survey's result for one etcd cluster from the state of its members.
 #
-# This module maps the diagnosis to the survey's `Health` and `Replacement` values. The result is a forecast: only the
+# The diagnosis is mapped to the survey's `Health` and `Replacement` values. The result is a forecast: only the
 # preflight runs all checks.
 
 

@@ -192,7 +192,7 @@ done
 # Lets the learner Pod's etcd join if it has a config file, which makes etcd ignore all flags and variables.
 #
 # etcd gets a second file, which merges the pod's own file with the state `existing` and the present members. The second
-# file is written last, so it does not matter what has rendered the first. Behind a start script, `wrapper.py` writes
+# file is written last, so it does not matter what has rendered the first. Behind a start script, the wrapper writes
 # it. Without a script, etcd's image may have no shell, so an init container writes it.
 
 

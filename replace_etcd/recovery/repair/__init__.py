@@ -1,8 +1,7 @@
 """The repair of an etcd whose data is sound: change the pod template, restart members, and free a full database.
 
-The diagnosis derives the `Repair` (models/repair.py). `plan` checks it and describes it for the approval, and `memory`
-finds a memory limit that fits; `trials` makes the trials for both. A step reads the members with `state`, decides with
-`verdicts`, and deletes pods with `rollout`. `earlier_data` judges the search of the volumes.
-
+The diagnosis derives the `Repair` (models/repair.py). `trials` completes it, and `plan` checks it and describes it for
+the approval. A step reads the members with `state`, decides with `verdicts`, and deletes pods with `rollout`.
+`earlier_data` judges the search of the volumes.
 The order of the steps is in workflows/recovery/repair.py.
 """

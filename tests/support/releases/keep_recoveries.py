@@ -37,7 +37,7 @@ PODS = [f"{NAME}-{ordinal}" for ordinal in range(3)]
 IMPATIENT_WORKER = """
 from datetime import timedelta
 import worker
-options = worker.RecoveryDataActivities.switch_data.step_options
+(options,) = [kind.switch_data.step_options for kind in worker.STEPS if hasattr(kind, "switch_data")]
 object.__setattr__(options, "schedule_to_close_timeout", timedelta(seconds=30))
 worker.main()
 """

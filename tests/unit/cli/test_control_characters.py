@@ -76,6 +76,6 @@ def test_no_further_module_prints_past_the_console():
         str(file.relative_to(folder)) for file in folder.rglob("*.py") if printing.search(file.read_text())
     } == {
         "console.py",
-        *("app.py", "kubectl_completion.py"),  # only our own words, and no time to import Rich
+        "app.py",  # only our own words, and no time to import Rich
         *("terminal.py", "render/diagnose.py", "render/text.py"),  # each escapes its text, or prints JSON
     }

@@ -12,7 +12,7 @@ ROOT = Path(__file__).parents[3]
 COVERED = (
     "activities",
     "workflows",
-    *(f"replace_etcd/{name}" for name in ("etcd", "kubernetes", "record", "snapshot", "runs/situations.py")),
+    *(f"replace_etcd/{name}" for name in ("etcd", "kubernetes", "runs/situations.py")),
 )
 EXEMPT = (
     "replace_etcd/kubernetes/client/",  # its errors quote libraries, and mostly occur before a run begins
