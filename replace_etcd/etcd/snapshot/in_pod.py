@@ -326,9 +326,8 @@ def scratch_limit(pod: PodTemplate) -> int:
 
 def with_room(resources: Object, database_bytes: int) -> Object:
     """Return `resources` that ask for a snapshot's room. GKE Autopilot takes the request as the limit."""
-    room = {
-        "ephemeral-storage": str(space_needed(database_bytes + database_bytes // 4))
-    }  # etcd may grow meanwhile
+    grown = database_bytes + database_bytes // 4  # etcd may grow meanwhile
+    room = {"ephemeral-storage": str(space_needed(grown))}
     return {part: resources.get(part, {}) | room for part in ("requests", "limits")}
 
 

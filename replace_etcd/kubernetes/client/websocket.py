@@ -16,9 +16,9 @@ from replace_etcd.kubernetes.cluster import Source
 from replace_etcd.models.errors import NotSent, NotStarted, Unauthenticated
 from replace_etcd.runtime.token_bucket import TokenBucket
 
-HOST = "connectgateway.googleapis.com"
+GATEWAY_HOST = "connectgateway.googleapis.com"
 """The end of the gateway's host name. A regional gateway has its region in front."""
-STREAMS = 8
+GATEWAY_STREAMS = 8
 """Two streams remain for other people."""
 WAIT_SECONDS = 30.0
 WAIT_SECONDS_OF_CHANGE = 2.0
@@ -44,8 +44,8 @@ class Streams:
     """The commands that are open at one API server. Without a gateway, their number has no limit."""
 
     def __init__(self, server: str) -> None:
-        self._is_gateway = (urlsplit(server).hostname or "").endswith(HOST)
-        self._free = asyncio.Semaphore(STREAMS)
+        self._is_gateway = (urlsplit(server).hostname or "").endswith(GATEWAY_HOST)
+        self._free = asyncio.Semaphore(GATEWAY_STREAMS)
 
     @asynccontextmanager
     async def one(self, *, only_reads: bool) -> AsyncIterator[None]:
@@ -58,7 +58,7 @@ class Streams:
                 await self._free.acquire()
         except TimeoutError as error:
             raise NotSent(
-                f"the command was not sent: {STREAMS} streams of the Connect gateway are in use"
+                f"the command was not sent: {GATEWAY_STREAMS} streams of the Connect gateway are in use"
             ) from error
         try:
             yield

@@ -8,8 +8,7 @@ import subprocess
 import pytest
 
 from lab.binaries import etcd_assets
-from replace_etcd.etcd import ranges as comparison
-from replace_etcd.etcd import ranges as walk
+from replace_etcd.etcd import ranges
 from replace_etcd.etcd.client import EtcdClient
 from replace_etcd.etcd.health import read_statuses
 from replace_etcd.etcd.keyspace import compare_data, compare_in_full
@@ -109,7 +108,7 @@ async def test_wrong_value_that_the_sample_misses_is_found(pods):
 
 
 async def test_equal_members_are_complete_despite_writes_and_compactions(pods, monkeypatch):
-    monkeypatch.setattr(walk, "MOST_COUNTED", 200)
+    monkeypatch.setattr(ranges, "MOST_COUNTED", 200)
     ranges = itertools.count()
 
     async def disturb():
@@ -126,7 +125,7 @@ async def test_equal_members_are_complete_despite_writes_and_compactions(pods, m
 
 
 async def test_comparison_that_ends_early_is_incomplete_and_says_why(pods, monkeypatch):
-    monkeypatch.setattr(comparison, "PAUSE_SECONDS", 0)
+    monkeypatch.setattr(ranges, "PAUSE_SECONDS", 0)
     late = await pods.compare(seconds=0)
     assert (late.is_complete, late.is_out_of_time) == (False, True)
     assert late.why_incomplete == "only 0 keys were compared in 0 s"
@@ -142,7 +141,7 @@ async def test_comparison_that_ends_early_is_incomplete_and_says_why(pods, monke
 
 @pytest.mark.parametrize("pods", [release("3.6", "ci"), release("3.5", "all")], indirect=True)
 async def test_logged_hash_proves_equality_only_if_it_is_computed_during_the_comparison(pods, monkeypatch):
-    monkeypatch.setattr(comparison, "SECONDS_BETWEEN_LOGS", 0)
+    monkeypatch.setattr(ranges, "SECONDS_BETWEEN_LOGS", 0)
     compacted = asyncio.Lock()
 
     async def compact_once():

@@ -76,6 +76,7 @@ def test_no_further_module_prints_past_the_console():
         str(file.relative_to(folder)) for file in folder.rglob("*.py") if printing.search(file.read_text())
     } == {
         "console.py",
+        "local/server_host.py",  # a process of its own, which writes to a pipe
         "app.py",  # only our own words, and no time to import Rich
         *("terminal.py", "render/diagnose.py", "render/text.py"),  # each escapes its text, or prints JSON
     }

@@ -8,14 +8,14 @@ import aiohttp
 import pytest
 
 from replace_etcd.etcd.client_pod import MAX_WAIT_SECONDS
-from replace_etcd.kubernetes.client import websocket as gateway
+from replace_etcd.kubernetes.client import websocket
 from replace_etcd.kubernetes.client.websocket import HANDSHAKE_SECONDS, WebSockets
 from replace_etcd.kubernetes.record.fence import LEFT_FOR_A_CHANGE
 from replace_etcd.models.errors import NotSent
 from replace_etcd.runtime.token_bucket import TokenBucket
 
 MEMBERSHIP = "/v1/projects/1/locations/global/memberships/admin"
-GATEWAYS = [f"https://{region}{gateway.HOST}{MEMBERSHIP}" for region in ("", "europe-west1-")]
+GATEWAYS = [f"https://{region}{websocket.GATEWAY_HOST}{MEMBERSHIP}" for region in ("", "europe-west1-")]
 
 
 class Server:
@@ -29,7 +29,7 @@ class Server:
     async def websocket(self, *_, **__):
         self.open += 1
         self.most = max(self.most, self.open)
-        if self.open >= gateway.STREAMS:
+        if self.open >= websocket.GATEWAY_STREAMS:
             self.is_full.set()
         return AsyncMock(receive=self._receive)
 
@@ -56,10 +56,10 @@ async def test_commands_wait_for_a_stream_only_at_a_gateway(host, most):
 @pytest.mark.parametrize(("only_reads", "limit"), [(True, "WAIT_SECONDS"), (False, "WAIT_SECONDS_OF_CHANGE")])
 async def test_command_that_gets_no_stream_is_not_sent(monkeypatch, only_reads, limit):
     server = Server(GATEWAYS[0])
-    commands = asyncio.gather(*(server.run() for _ in range(gateway.STREAMS)))
+    commands = asyncio.gather(*(server.run() for _ in range(websocket.GATEWAY_STREAMS)))
     await server.is_full.wait()
-    monkeypatch.setattr(gateway, "WAIT_SECONDS", None)
-    monkeypatch.setattr(gateway, limit, 0)
+    monkeypatch.setattr(websocket, "WAIT_SECONDS", None)
+    monkeypatch.setattr(websocket, limit, 0)
     with pytest.raises(NotSent, match="8 streams of the Connect gateway are in use"):
         await server.run(only_reads)
     server.may_end.set()
@@ -67,7 +67,7 @@ async def test_command_that_gets_no_stream_is_not_sent(monkeypatch, only_reads, 
 
 
 def test_change_that_waits_for_a_stream_starts_within_its_lease():
-    waits = MAX_WAIT_SECONDS + gateway.WAIT_SECONDS_OF_CHANGE + HANDSHAKE_SECONDS
+    waits = MAX_WAIT_SECONDS + websocket.WAIT_SECONDS_OF_CHANGE + HANDSHAKE_SECONDS
     assert waits < LEFT_FOR_A_CHANGE.total_seconds()
 
 
@@ -76,4 +76,4 @@ def test_change_that_waits_for_a_stream_starts_within_its_lease():
     [(GATEWAYS[0], 403, True), (GATEWAYS[0], 400, False), ("https://a", 403, False)],
 )
 def test_forbidden_command_names_the_permission_of_the_gateway(host, status, is_named):
-    assert ("gkehub.gateway.stream" in gateway.Streams(host).explaining("refused", status)) is is_named
+    assert ("gkehub.gateway.stream" in websocket.Streams(host).explaining("refused", status)) is is_named

@@ -9,7 +9,7 @@ import tarfile
 
 import pytest
 
-from replace_etcd.etcd.snapshot import file as archive
+from replace_etcd.etcd.snapshot import file as snapshot_file
 from replace_etcd.models.errors import SnapshotDamaged
 from replace_etcd.settings import Settings
 
@@ -28,16 +28,16 @@ def tar(**files):
 
 async def unpack(directory, content):
     (directory / "backup").write_bytes(content)
-    async with archive.unpacked(directory / "backup", Settings(snapshot_dir=directory)) as file:
+    async with snapshot_file.unpacked(directory / "backup", Settings(snapshot_dir=directory)) as file:
         return file.read_bytes()
 
 
 def like_pzstd(content):
-    frames = map(archive.zstd.compress, (content[:4096], content[4096:]))
+    frames = map(snapshot_file.zstd.compress, (content[:4096], content[4096:]))
     return b"".join(struct.pack("<III", 0x184D2A50, 4, len(frame)) + frame for frame in frames)
 
 
-@pytest.mark.parametrize("compress", [bytes, gzip.compress, archive.zstd.compress, like_pzstd])
+@pytest.mark.parametrize("compress", [bytes, gzip.compress, snapshot_file.zstd.compress, like_pzstd])
 @pytest.mark.parametrize("content", [SNAPSHOT, tar(notes=b"of the backup", db=SNAPSHOT)], ids=["file", "tar"])
 async def test_each_form_gives_the_snapshot_and_leaves_nothing(tmp_path, compress, content):
     assert await unpack(tmp_path, compress(content)) == SNAPSHOT
@@ -48,7 +48,7 @@ async def test_each_form_gives_the_snapshot_and_leaves_nothing(tmp_path, compres
     ("content", "said"),
     [
         (gzip.compress(SNAPSHOT)[:-9], "cannot be unpacked"),
-        (archive.zstd.compress(SNAPSHOT)[:-3], "cannot be unpacked"),
+        (snapshot_file.zstd.compress(SNAPSHOT)[:-3], "cannot be unpacked"),
         (gzip.compress(bytes(10**6)), "does not unpack to a snapshot"),
         (lzma.compress(SNAPSHOT), "compressed with xz: unpack it first"),
         (tar(notes=b"only"), "has no file that is a snapshot"),
@@ -60,13 +60,15 @@ async def test_each_form_gives_the_snapshot_and_leaves_nothing(tmp_path, compres
     ids=lambda value: value if isinstance(value, str) else "",
 )
 async def test_refusal_names_the_cause(tmp_path, monkeypatch, content, said):
-    monkeypatch.setattr(archive, "LARGEST_UNPACKED", 10**5)
+    monkeypatch.setattr(snapshot_file, "LARGEST_UNPACKED", 10**5)
     with pytest.raises(SnapshotDamaged, match=said):
         await unpack(tmp_path, content)
 
 
 def like_zstd(content):
-    return archive.zstd.compress(content, options={archive.zstd.CompressionParameter.checksum_flag: 1})
+    return snapshot_file.zstd.compress(
+        content, options={snapshot_file.zstd.CompressionParameter.checksum_flag: 1}
+    )
 
 
 def in_two_parts(content):

@@ -12,7 +12,6 @@ from replace_etcd.models import changed
 from replace_etcd.models.errors import PreconditionFailed
 from replace_etcd.models.recovery import Procedure, VolumeFacts
 from replace_etcd.recovery import unknown_members
-from replace_etcd.recovery import unknown_members as growing_log
 from tests.unit.diagnosis import examples as ex
 from tests.unit.diagnosis.unasked import CAMPAIGNS, CLOSED_PORT, failure
 from tests.unit.recovery.targets import copy, target
@@ -90,13 +89,13 @@ async def test_silent_member_whose_log_gets_writes_is_not_stopped(monkeypatch):
     planned = copy(1, 5, facts=VolumeFacts(), fingerprint="planned")
     files = Mock(has_data=True, log=Mock(cluster_id=planned.cluster_id))
     volume = Mock(fingerprint=AsyncMock(return_value="changed"))
-    monkeypatch.setattr(growing_log, "mount", AsyncMock(return_value=volume))
-    monkeypatch.setattr(growing_log.Reader, "read_files", AsyncMock(return_value=[files]))
+    monkeypatch.setattr(unknown_members, "mount", AsyncMock(return_value=volume))
+    monkeypatch.setattr(unknown_members.Reader, "read_files", AsyncMock(return_value=[files]))
     examined = changed(target(), candidates=[planned])
 
     files.has_writes_after.return_value = False  # elections change the log, too
-    await growing_log.must_not_get_writes(Mock(), Mock(), examined, [planned.name])
+    await unknown_members.must_not_get_writes(Mock(), Mock(), examined, [planned.name])
     files.has_writes_after.return_value = True
-    await growing_log.must_not_get_writes(Mock(), Mock(), examined, [])
+    await unknown_members.must_not_get_writes(Mock(), Mock(), examined, [])
     with pytest.raises(PreconditionFailed, match="etcd-1 has not answered, but its log has got writes"):
-        await growing_log.must_not_get_writes(Mock(), Mock(), examined, [planned.name])
+        await unknown_members.must_not_get_writes(Mock(), Mock(), examined, [planned.name])

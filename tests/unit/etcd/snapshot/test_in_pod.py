@@ -86,6 +86,9 @@ async def pod(request, tmp_path, monkeypatch):
             subprocess.run, [shutil.which("busybox"), "--install", "-s", path], check=True
         )
     made = UtilityPod(tmp_path, path)
+    for mount in made.admitted["spec"]["containers"][0]["volumeMounts"]:
+        if mount["mountPath"] == in_pod.SCRATCH:
+            mount["mountPath"] = str(made.scratch)
     monkeypatch.setattr(in_pod, "SCRATCH", str(made.scratch))
     yield made
     made.go()
