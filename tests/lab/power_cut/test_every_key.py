@@ -109,10 +109,10 @@ async def test_wrong_value_that_the_sample_misses_is_found(pods):
 
 async def test_equal_members_are_complete_despite_writes_and_compactions(pods, monkeypatch):
     monkeypatch.setattr(ranges, "MOST_COUNTED", 200)
-    ranges = itertools.count()
+    numbers = itertools.count()
 
     async def disturb():
-        if next(ranges) % 10 == 4:
+        if next(numbers) % 10 == 4:
             await pods.cluster.put("/recent", "secret")
             await pods.cluster.compact()
 
