@@ -37,7 +37,7 @@ class DataFiles:
     """The bytes of the largest database file."""
     fingerprint: str = ""
     written_at: int = 0
-    """When the log or the database was last modified, in seconds since the epoch."""
+    """When the log was last modified, or the database if there is no log, in seconds since the epoch."""
     skips_entries: bool = False
     """Whether the log has older entries, which were not read because every database has applied them."""
     replays_in_pod: bool = False

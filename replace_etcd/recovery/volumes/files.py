@@ -92,7 +92,9 @@ async def read_databases(
         files.fingerprint = await volume.fingerprint()
     except CommandFailed as error:
         files.problem = _disk_error_or_raise(error)
-    files.written_at = max((int(time) for _, time, _ in lines), default=0)
+    # etcd commits to its database for a mere read, too, such as this run's own request for a hash.
+    of_log = [line for line in lines if ".wal" in line[2]]
+    files.written_at = max((int(time) for _, time, _ in of_log or lines), default=0)
     files.log.has_v2_keys = any(name == "v2" for *_, name in lines)
     sizes = {f"{volume.data}/member/snap/{name}": int(size) for size, _, name in lines if name.endswith("db")}
     if snapshot:

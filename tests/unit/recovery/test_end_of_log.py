@@ -139,3 +139,18 @@ async def test_log_of_a_member_that_starts_meanwhile_is_read_again(tmp_path, sin
 async def test_log_that_stays_shorter_than_listed_needs_another_attempt(tmp_path):
     with pytest.raises(NotYet, match=r"has changed while it was read.*is incomplete"):
         await read(tmp_path, content_of(*WRITES), 0, Reopened(tmp_path, transfers=100))
+
+
+@pytest.mark.parametrize(("has_log", "written_at"), [(True, 1000), (False, 2000)])
+async def test_time_of_the_last_write_is_that_of_the_log_if_there_is_one(tmp_path, has_log, written_at):
+    _, volume = await read(tmp_path, content_of(*WRITES), LAST)
+    member = tmp_path / "etcd-0/volume/data/member"
+    log, database = member / "wal" / wal.FIRST_FILE, member / "snap/db"
+    database.parent.mkdir()
+    database.touch()
+    os.utime(log, (1000, 1000))
+    os.utime(database, (2000, 2000))
+    if not has_log:
+        log.unlink()
+    files, _ = await read_databases(volume)
+    assert files.written_at == written_at
