@@ -122,8 +122,8 @@ def _of_new_claim(case: Case) -> list[str]:
     """Somebody may have deleted the claim with the pod. A start script seldom says that it has found no data."""
     members = case.etcd.members if case.etcd else []
     created = {each.name: at for each in members if each.claims and (at := each.claims[0].created_at)}
-    own, of_pod = created.get(case.member.name), (case.member.pod or Pod()).created_at
-    if not (own and of_pod) or of_pod - own > TOGETHER:
+    own, pod = created.get(case.member.name), case.member.pod or Pod()
+    if not (own and pod.created_at) or pod.created_at - own > TOGETHER or _has_been_ready(pod):
         return []
     oldest = min(created, key=created.__getitem__)
     fact = (
@@ -131,6 +131,12 @@ def _of_new_claim(case: Case) -> list[str]:
         f" and that of {oldest} at {created[oldest]:%Y-%m-%d %H:%M:%S} UTC"
     )
     return [fact] if own - created[oldest] > TOGETHER else []
+
+
+def _has_been_ready(pod: Pod) -> bool:
+    """The first claim of a member is younger than the others, too, with OrderedReady or after a scale-up."""
+    changed = pod.condition("Ready").changed_at
+    return pod.is_ready or bool(changed and pod.started_at and changed - pod.started_at > TOGETHER)
 
 
 def _fate_of_data(member: MemberEvidence) -> str:

@@ -57,15 +57,16 @@ def with_offer(
         condition = "if the taint has to stay"
     else:
         return remedy
-    if _start_would_refuse(observed, member.name):
+    is_refused = _start_would_refuse(observed, member.name)
+    if failed and failed.cause is Cause.VOLUME_FULL and not is_refused:
+        remedy = _with_wipe(remedy, ours("start", **which, replica=member.name), member.name)
+    if is_refused or (member.pod and len(member.pod.claim_names) > 1):  # `start` moves no pod with two claims
         return remedy
     command = ours("start", **which, replica=member.name, new_volume=True)
     move = f"move {member.name} to a new volume, and keep the old one"
     finding = incident_of(observed).findings.get(member.name)
     if finding and Mark.VOLUME_IS_GONE in finding.marks:
         return advise(move, command).otherwise(f"if that directory still exists somewhere, {remedy.action}")
-    if failed and failed.cause is Cause.VOLUME_FULL:
-        remedy = _with_wipe(remedy, ours("start", **which, replica=member.name), member.name)
     return remedy.because(why).otherwise([f"{condition}, {move}, with ", command])
 
 

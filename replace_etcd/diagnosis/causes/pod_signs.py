@@ -32,6 +32,7 @@ LOOKUP = timedelta(minutes=1)
 """The cluster's DNS may deny the name of a new pod for 30 seconds."""
 FAILED_LOOKUP = r"(?i)no such host|NXDOMAIN|name or service not known|unknown host|(?:not|n't|to) resolve"
 OF_MOUNTS = ("FailedMount", "FailedMapVolume", "FailedMountOnFilesystemMismatch", "FileSystemResizeFailed")
+OF_A_LOCAL_VOLUME = r'NewMounter initialization failed.* path ".+" does not exist'
 OF_SANDBOX = ("FailedCreatePodSandBox", "FailedPodSandBoxStatus", "NetworkNotReady")
 OF_KUBELET = (
     "Failed",
@@ -243,6 +244,20 @@ def obstacle(*reasons: str) -> Sign:
     return sign
 
 
+def lost_directory(*, is_shared: bool) -> Sign:
+    """Return the sign that a local volume lacks its directory; `is_shared` if the pod template names its claim."""
+
+    def sign(case: Case) -> Evidence | None:
+        evidence, etcd = saying(obstacle("FailedMount"), OF_A_LOCAL_VOLUME)(case), case.etcd
+        if evidence is None:
+            return None
+        own = etcd.stateful_set.claim_names(case.member.name) if etcd else case.member.volumes
+        shared = [volume.name for claim, volume in case.member.volumes.items() if claim not in own]
+        return evidence if is_shared == any(f'"{name}"' in evidence.said for name in shared) else None
+
+    return sign
+
+
 def any_of(*signs: Callable[[Case], Evidence | None]) -> Sign:
     """Return the sign that has the evidence of the first of these signs."""
     return lambda case: next(filter(None, (sign(case) for sign in signs)), None)
@@ -271,10 +286,16 @@ def init_log(case: Case) -> Evidence:
 
 
 def init_lookup(case: Case) -> Evidence | None:
-    """An init container has long been failing to resolve a name, although a majority has got past that container."""
+    """An init container has long been failing to resolve a name, although a majority has got past that container.
+
+    The lookup has to fail now: after its last error, the container may be working on the data in silence.
+    """
     has_waited = _after(case, case.container.running_since, LOOKUP) < case.now
     is_alone = case.etcd and case.etcd.has_majority and not init_failure(case)
-    return saying(init_log, FAILED_LOOKUP)(case) if has_waited and is_alone else None
+    still_fails = repeated_error(case.member.logs.current) and re.search(
+        FAILED_LOOKUP, case.member.logs.recent
+    )
+    return saying(init_log, FAILED_LOOKUP)(case) if has_waited and is_alone and still_fails else None
 
 
 def init_failure(case: Case) -> Evidence | None:

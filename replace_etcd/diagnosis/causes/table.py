@@ -57,13 +57,13 @@ NO_RESTART = "restart no member that serves"
 MAY_CURE = "A replacement may cure this. The old data is {fate}."
 ONLY_HERE = (
     "They run the same pod template, so the cause may lie in this member's volume or node. A replacement may cure"
-    " this, and tries the script before it removes the member."
+    " this, and tries the script before it removes the member. That trial has no data, so it misses a script that"
+    " fails on any existing data."
 )
 IN_SCRIPT = "runs, but {progress}"
 UNRESOLVED = "{symptom}: a host name cannot be resolved"
 NO_PERMISSION = "{symptom}: etcd lacks the permission to access its files"
 OF_A_SOURCE = r'(?P<kind>secret|configmap) "(?P<name>[\w.-]+)" not found'
-OF_A_LOCAL_VOLUME = r'NewMounter initialization failed.* path ".+" does not exist'
 
 # fmt: off
 TABLE: list[EtcdEntry | Entry] = [
@@ -262,7 +262,10 @@ TABLE: list[EtcdEntry | Entry] = [
     Entry("attachment", PodStage.NOT_STARTED, pod.obstacle("FailedAttachVolume"), Cause.VOLUME,
           "does not start: a volume cannot be attached",
           "fix the quoted error in the storage driver of {claim}", RETRIES, change=changes.rollback),
-    Entry("lost directory", PodStage.NOT_STARTED, saying(pod.obstacle("FailedMount"), OF_A_LOCAL_VOLUME),
+    Entry("lost shared directory", PodStage.NOT_STARTED, pod.lost_directory(is_shared=True),
+          Cause.VOLUME, "does not start: the directory of a shared volume does not exist on its node",
+          "mount or restore the quoted directory on {node}", RETRIES, marks=Mark.ON_ANY_VOLUME),
+    Entry("lost directory", PodStage.NOT_STARTED, pod.lost_directory(is_shared=False),
           Cause.VOLUME, "does not start: the directory of its volume does not exist on its node",
           "mount or restore the quoted directory on {node}", RETRIES, marks=Mark.VOLUME_IS_GONE,
           conclusion="A replacement cures this only with a new volume."),

@@ -61,6 +61,7 @@ _PROGRESS = re.compile(
     r"\b(?:INFO|DEBUG|TRACE|NOTICE)\b|(?i:\[(?:info|debug)\]|level=(?:info|debug)|^(?:info|debug):)|^\++ "
 )
 """The level of a line that a script has written, or the shell's trace of a command."""
+_DIGITS = re.compile(r"\d+")
 _FAILURE = re.compile(
     r"(?i)\b(?:error|fatal|panic|fail(?:s|ed|ure)?|cannot|can't|could not|unable|denied|refused|invalid|unsupported"
     r"|missing|not found|no such|timed out|unknown|unrecognized|illegal|unbound|unexpected|unreachable|unavailable"
@@ -308,9 +309,16 @@ def error_of_script(text: str) -> str:
 
 
 def repeated_error(text: str) -> str:
-    """Return the error at which a script that still runs is stuck: its last line, or an error that it repeats."""
+    """Return the error at which a script that still runs is stuck: its last line, or an error that it repeats.
+
+    A line that follows only the last repetition shows that the script has got past the error.
+    """
     error, lines = error_of_script(text), last_lines(text)
-    return error if error in lines and (error == lines[-1] or text.count(error) > 1) else ""
+    if error not in lines:
+        return ""
+    before, _, after = (_DIGITS.sub("0", part) for part in text.rpartition(error))
+    is_in_loop = text.count(error) > 1 and all(line in before for line in after.split("\n"))
+    return error if error == lines[-1] or is_in_loop else ""
 
 
 def last_remark(lines: Sequence[str]) -> str:

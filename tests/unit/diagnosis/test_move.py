@@ -1,5 +1,7 @@
 """`diagnose` offers a new volume beside the repair, wherever a member cannot or should not stay on its volume."""
 
+from dataclasses import replace
+
 import pytest
 
 from replace_etcd.diagnosis.next_action import assess
@@ -67,6 +69,31 @@ def test_move_comes_first_if_the_directory_is_gone(fate):
     event = ex.event("FailedMount", 'MountVolume.NewMounter initialization failed: path "/d" does not exist')
     pod = ex.pod({"waiting": {"reason": "ContainerCreating"}}, restarts=0)
     assert advice(fate, pod=pod, events=[event], logs=Logs()).commands[0].endswith(OFFER)
+
+
+def test_no_move_is_offered_if_the_missing_directory_is_that_of_a_shared_claim():
+    observed = recording.load("node-is-reinstalled")[0]
+    first, own, last = observed.members
+    shared = replace(own, volumes={"backups": own.volumes["data-etcd-1"]})
+    diagnosis = assess(replace(observed, members=[first, shared, last]))
+    assert diagnosis.next.remedy.action.startswith("mount or restore the quoted directory")
+    assert "new volume" not in f"{diagnosis.summary} {diagnosis.next.remedy}"
+
+
+@pytest.mark.parametrize(
+    ("name", "action"), [("node-is-reinstalled", "mount or restore"), ("old-log-files-pile-up", "replace")]
+)
+def test_no_move_is_offered_for_a_pod_with_a_second_claim(name, action):
+    observed = recording.load(name)[0]
+    first, own, last = observed.members
+    volumes = [
+        *own.pod.spec["volumes"],
+        {"name": "backups", "persistentVolumeClaim": {"claimName": "backups"}},
+    ]
+    own = replace(own, pod=own.pod.with_spec({"volumes": volumes}))
+    remedy = assess(replace(observed, members=[first, own, last])).next.remedy
+    assert remedy.action.startswith(action)
+    assert "--new-volume" not in str(remedy)
 
 
 def test_a_tolerated_taint_is_no_reason_to_move():

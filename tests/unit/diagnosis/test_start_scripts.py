@@ -84,6 +84,7 @@ def test_script_that_fails_on_one_member_gets_a_replacement(pod):
     diagnosis = assess(with_scripts("", NO_FILE, "", pod=pod))
     assert (diagnosis.next.kind, diagnosis.next.remedy.action) == (ActionKind.REPLACE, "replace etcd-1")
     assert NO_FILE in diagnosis.summary
+    assert "That trial has no data" in diagnosis.summary
 
 
 def test_script_whose_command_is_missing_gets_no_replacement():
@@ -207,6 +208,13 @@ def with_running_script(log, seconds):
     return replace(observed, members=[first, replace(own, logs=Logs(log)), last])
 
 
+def with_init_container(logs, seconds):
+    statuses = [{"name": "dns", "state": ex.running(seconds)}]
+    pod = ex.pod({"waiting": {"reason": "PodInitializing"}}, initContainerStatuses=statuses)
+    pod["spec"]["initContainers"] = [{"name": "dns"}]
+    return ex.diagnosed(ex.silent(pod, logs=logs))
+
+
 def test_script_that_may_have_started_etcd_is_not_awaited_to_start_it():
     assert assess(with_running_script("setting up\n", 5)).next.remedy.action.startswith(
         "wait until the member answers"
@@ -227,25 +235,48 @@ def test_error_that_a_script_repeats_is_quoted_instead_of_its_last_line():
     ],
 )
 def test_init_container_that_waits_is_quoted_with_its_error(log, seconds, words):
-    statuses = [{"name": "dns", "state": ex.running(seconds)}]
-    pod = ex.pod({"waiting": {"reason": "PodInitializing"}}, initContainerStatuses=statuses)
-    pod["spec"]["initContainers"] = [{"name": "dns"}]
-    summary = ex.diagnosed(ex.silent(pod, logs=Logs(log))).summary
+    summary = with_init_container(Logs(log, recent=log), seconds).summary
     assert (words in summary, NOT_KNOWN in summary) == (True, False)
 
 
 @pytest.mark.parametrize(
-    ("own_claim", "other_claims", "is_new"), [(10, 600, True), (10, 10, False), (300, 600, False)]
+    ("logs", "last_line"),
+    [
+        (Logs(f"{RETRIES}copying the data\n", recent=f"{NO_HOST}\ncopying the data\n"), "copying the data"),
+        (Logs(f"{NO_HOST}\n" * 3), NO_HOST),
+    ],
+    ids=["logs its next step", "works in silence"],
 )
-def test_claim_is_new_if_it_came_with_the_pod_and_after_the_other_claims(own_claim, other_claims, is_new):
-    def aged(minutes):
-        return {"creationTimestamp": (ex.NOW - timedelta(minutes=minutes)).isoformat()}
+def test_init_container_that_has_got_past_a_failed_lookup_is_awaited(logs, last_line):
+    assert f"waits for its init container dns (`{last_line}`)" in with_init_container(logs, 90).summary
 
+
+def test_error_still_counts_if_the_lines_of_its_loop_differ_in_a_number():
+    log = "".join(f"{NO_HOST}\nattempt {number} of 99\n" for number in range(8, 11))
+    assert f"(`{NO_HOST}`)" in assess(with_running_script(log, 400)).summary
+
+
+@pytest.mark.parametrize(
+    ("own_claim", "other_claims", "not_ready", "is_new"),
+    [(10, 600, 10, True), (10, 10, 10, False), (300, 600, 10, False), (10, 11, 5, False)],
+    ids=["recreated", "first install", "older than its pod", "its pod has served"],
+)
+def test_claim_is_new_if_it_came_with_the_pod_and_after_the_other_claims(
+    own_claim, other_claims, not_ready, is_new
+):
+    def ago(minutes):
+        return (ex.NOW - timedelta(minutes=minutes)).isoformat()
+
+    def aged(minutes):
+        return {"creationTimestamp": ago(minutes)}
+
+    ready = {"type": "Ready", "status": "False", "lastTransitionTime": ago(not_ready)}
+    status = {"startTime": ago(10), "conditions": [ready]}
     observed = with_running_script("Bootstrapping a new cluster\n", 600)
     members = [
         replace(
             each,
-            pod=each.pod.with_metadata(aged(10)),
+            pod=each.pod.with_metadata(aged(10)).with_fields({"status": each.pod["status"] | status}),
             claims=[Claim({"metadata": {"name": f"data-{each.name}"} | aged(minutes)})],
         )
         for each, minutes in zip(observed.members, (other_claims, own_claim, other_claims), strict=True)
