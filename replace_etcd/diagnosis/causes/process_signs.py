@@ -59,7 +59,9 @@ from replace_etcd.kubernetes.shapes import probes
 from replace_etcd.kubernetes.shapes.container_options import etcd_options
 from replace_etcd.kubernetes.shapes.known_shapes import (
     BEFORE_HIDDEN_START,
+    WITHOUT_MEMBER_ID,
     accepts_learners,
+    expects_entrypoint,
     has_start_scripts,
 )
 from replace_etcd.models.in_words import enumerated
@@ -464,6 +466,28 @@ def script_of_one_member(case: Case) -> Evidence | None:
     if case.stage is not PodStage.EXITED:
         return script(case)
     return None if case.ended.exit_code in COMMAND_NOT_RUN else last_line(case)
+
+
+def kill_of_one_script(case: Case) -> Evidence | None:
+    """A probe ends a script that waits only in this member. That kill is the effect of the wait, and not its cause."""
+    return killed_before_etcd(case) if script_of_one_member(case) else None
+
+
+def lost_id(*, is_rewritten: bool) -> Sign:
+    """Return the sign that a script has no member ID; `is_rewritten` for the scripts whose file a replacement writes.
+
+    Another script may store no ID for a new member either. That would show only after the removal, at the first start
+    with data, which no rehearsal tries.
+    """
+
+    def sign(case: Case) -> Evidence | None:
+        container = case.member.own_container
+        is_known = has_start_scripts(container) or bool(
+            case.etcd and expects_entrypoint(case.etcd.stateful_set, container)
+        )
+        return script_error(WITHOUT_MEMBER_ID)(case) if is_known == is_rewritten else None
+
+    return sign
 
 
 def script_error(words: str) -> Sign:

@@ -44,7 +44,7 @@ from replace_etcd.diagnosis.observation.value import Observation
 from replace_etcd.diagnosis.repair.decision import decide_repair
 from replace_etcd.diagnosis.repair.never_formed import NEVER_FORMED
 from replace_etcd.kubernetes.edits.stopped_pod import FINALIZER
-from replace_etcd.kubernetes.shapes.known_shapes import AFTER_DELETION, UNKNOWN_MEMBER_ID, WITHOUT_MEMBER_ID
+from replace_etcd.kubernetes.shapes.known_shapes import AFTER_DELETION, UNKNOWN_MEMBER_ID
 from replace_etcd.models.etcd_diagnosis import Cause, ClusterCause, Cure, RootCause
 
 Symptom = partial(Entry, is_symptom=True)
@@ -61,6 +61,7 @@ ONLY_HERE = (
     " fails on any existing data."
 )
 IN_SCRIPT = "runs, but {progress}"
+KILLED_IN_SCRIPT = "is restarted by its {probe} before etcd has logged anything"
 UNRESOLVED = "{symptom}: a host name cannot be resolved"
 NO_PERMISSION = "{symptom}: etcd lacks the permission to access its files"
 OF_A_SOURCE = r'(?P<kind>secret|configmap) "(?P<name>[\w.-]+)" not found'
@@ -461,9 +462,10 @@ TABLE: list[EtcdEntry | Entry] = [
           "is restarted by its {probe}, which differs from that of the members that serve",
           "give container {container} the {probe} of those members", change=changes.rollback_of_spec,
           marks=Mark.MAY_EDIT),
+    Symptom("kill of one script", PodStage.EXITED, process.kill_of_one_script, Cause.UNKNOWN_ERROR,
+            KILLED_IN_SCRIPT, conclusion=ONLY_HERE),
     Symptom("kill before etcd", PodStage.EXITED | PodStage.SILENT, process.killed_before_etcd, Cause.PROBE,
-            "is restarted by its {probe} before etcd has logged anything",
-            "find out what the command of container {container} waits for",
+            KILLED_IN_SCRIPT, "find out what the command of container {container} waits for",
             "nothing shows that more time would let etcd start", change=changes.rollback_of_spec, marks=Mark.MAY_EDIT),
     Symptom("probe", PodStage.EXITED | PodStage.SILENT, process.killed_by_probe, Cause.PROBE,
             "is restarted by its {probe} although it has started",
@@ -476,10 +478,16 @@ TABLE: list[EtcdEntry | Entry] = [
     Symptom("signals", PodStage.EXITED, process.signal, Cause.CONTAINER, "is killed again and again",
             "look in the logs of the kubelet and the kernel on {node} for what kills {pod}"),
     # A script keeps the member's ID in the data directory, so a new member cures these two errors.
-    Entry("lost ID", PodStage.EXITED, process.script_error(WITHOUT_MEMBER_ID), Cause.UNKNOWN_ERROR,
+    Entry("lost ID", PodStage.EXITED, process.lost_id(is_rewritten=True), Cause.UNKNOWN_ERROR,
           "exits before etcd starts: its start script has lost the member's ID", conclusion=MAY_CURE),
     Entry("former ID", PodStage.EXITED, process.script_error(UNKNOWN_MEMBER_ID), Cause.REMOVED,
           "exits before etcd starts: its start script has the ID of a member that was removed"),
+    Entry("script without an ID", PodStage.EXITED, process.lost_id(is_rewritten=False), Cause.CONFIGURATION,
+          "exits before etcd starts: its start script has no ID for the member",
+          "let the start script of container {container} start etcd on existing data without `member update`",
+          "etcd reads the member's ID from its data, and needs `member update` only for a new peer URL",
+          conclusion="A new member may fail in the same way, and so may a member that restarts.",
+          marks=Mark.MAY_EDIT),
     Entry("failed restore", PodStage.EXITED, process.script_error(AFTER_DELETION), Cause.LOST_DATA,
           "exits before etcd starts: its start script has deleted its data, and has failed to restore a snapshot"),
     Entry("script that needs a quorum", PodStage.EXITED | PodStage.SILENT, process.script_needs_quorum,

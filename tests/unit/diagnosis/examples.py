@@ -78,6 +78,12 @@ def event(reason, message):
     return Event({"reason": reason, "message": message})
 
 
+KILLED_BY_PROBE = [
+    event("Unhealthy", "Liveness probe failed: connection refused"),
+    event("Killing", "Container etcd failed liveness probe, will be restarted"),
+]
+
+
 def diagnosed(*changed, **view):
     members = {member.name: member for member in (*map(answering, range(3)), *changed)}
     majority = MajorityView(**({"members": LISTED} | view))

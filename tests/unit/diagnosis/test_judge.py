@@ -25,6 +25,7 @@ from replace_etcd.models.etcd_diagnosis import Cause, Cure
 from tests.unit.diagnosis.examples import (
     BACK_OFF,
     DAMAGED,
+    KILLED_BY_PROBE,
     LISTED,
     NO_PEERS,
     NOW,
@@ -66,10 +67,6 @@ def test_recorded_logs_of_environment_problems_never_lead_to_a_replacement():
 
 INIT = {"name": "prepare", "state": BACK_OFF, "lastState": {"terminated": {"exitCode": 3}}}
 UNSCHEDULED = [{"type": "PodScheduled", "status": "False", "message": "untolerated taint"}]
-KILLED_BY_PROBE = [
-    event("Unhealthy", "Liveness probe failed: connection refused"),
-    event("Killing", "Container etcd failed liveness probe, will be restarted"),
-]
 CREATING = {"waiting": {"reason": "ContainerCreating"}}
 OOM = {"exitCode": 137, "reason": "OOMKilled"}
 
@@ -154,8 +151,8 @@ OOM = {"exitCode": 137, "reason": "OOMKilled"}
         (crashed("", 1), Cause.CONTAINER, "without a log"),
         (
             crashed("Error: bad member ID arg (invalid syntax)\n", 128),
-            Cause.UNKNOWN_ERROR,
-            "lost the member's ID",
+            Cause.CONFIGURATION,
+            "has no ID for the member",
         ),
         (crashed("Error: etcdserver: member not found\n"), Cause.UNKNOWN_ERROR, "still in the majority's"),
         (crashed(SERVED, 0, events=KILLED_BY_PROBE), Cause.PROBE, "connection refused"),

@@ -87,6 +87,29 @@ def test_script_that_fails_on_one_member_gets_a_replacement(pod):
     assert "That trial has no data" in diagnosis.summary
 
 
+NO_ID = 'Error: bad member ID arg (strconv.ParseUint: parsing "": invalid syntax), expecting ID in Hex\n'
+
+
+@pytest.mark.parametrize("revisions", ["aaa", "bab"])
+def test_unknown_script_without_its_member_id_gets_neither_a_replacement_nor_a_rollback(revisions):
+    diagnosis = assess(with_scripts("", NO_ID, "", revisions=revisions))
+    assert diagnosis.next.kind is ActionKind.REPAIR
+    assert "without `member update`" in str(diagnosis.next.remedy)
+    assert "and so may a member that restarts" in diagnosis.summary
+
+
+@pytest.mark.parametrize(("revisions", "kind"), [("aaa", ActionKind.REPLACE), ("bab", ActionKind.REPAIR)])
+def test_script_that_a_probe_ends_in_one_member_gets_a_replacement_if_the_others_have_its_template(
+    revisions, kind
+):
+    pod = ex.pod(ex.BACK_OFF, {"exitCode": 143}, restarts=3)
+    observed = with_scripts("", "trying etcd\n", "", pod=pod, revisions=revisions)
+    first, own, last = observed.members
+    diagnosis = assess(replace(observed, members=[first, replace(own, events=ex.KILLED_BY_PROBE), last]))
+    assert "is restarted by its livenessProbe" in diagnosis.summary
+    assert diagnosis.next.kind is kind
+
+
 def test_script_whose_command_is_missing_gets_no_replacement():
     pod = ex.pod(ex.BACK_OFF, {"exitCode": 127}, restarts=3)
     diagnosis = assess(with_scripts("", "sh: 6: source: not found", "", pod=pod))
