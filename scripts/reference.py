@@ -7,7 +7,9 @@ for a phone.
 
 import re
 import textwrap
+from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
+from itertools import chain
 from pathlib import Path
 from typing import Any
 
@@ -22,8 +24,9 @@ from replace_etcd.api.app import ROUTERS
 from replace_etcd.api.authentication import Permitted
 from replace_etcd.api.settings import ApiSettings
 from replace_etcd.cli import invocation
-from replace_etcd.cli.app import EXIT_CODES, SECTIONS, app
+from replace_etcd.cli.app import SECTIONS, app
 from replace_etcd.cli.common_options import CLUSTER_PANEL, TEMPORAL_PANEL
+from replace_etcd.etcd.snapshot.file import LARGEST_UNPACKED
 from replace_etcd.runtime.files import HISTORY_LIMIT, KUBECONFIG_LIMIT, MIB, USUAL_LIMIT
 from replace_etcd.settings import Settings
 from replace_etcd.shared_worker.unknown_variables import PREFIX, READ_DIRECTLY
@@ -32,6 +35,8 @@ FOLDER = Path(__file__).parent.parent / "docs" / "reference"
 NOTICE = "<!-- Generated from the code by `make reference`. Change the code, and not this page. -->"
 WIDTH = 120
 NO_BREAK = "\N{NO-BREAK SPACE}"
+MANY_COMMANDS = 10
+COMMON_PANELS = {"Options for the cluster": CLUSTER_PANEL, "Options for Temporal": TEMPORAL_PANEL}
 
 LITERAL = re.compile(
     r"""`[^`]+`
@@ -47,19 +52,18 @@ LITERAL = re.compile(
 CITED_PAGE = re.compile(r"\(docs/([\w/-]+\.md)\)")
 
 COMMANDS_INTRODUCTION = """\
-`replace-etcd COMMAND --help` prints the same descriptions. Each command also runs as `kubectl replace-etcd COMMAND`.
-The plugin differs in three ways:
+Each command also runs as `kubectl replace-etcd COMMAND`. The plugin differs in three ways:
 
 - `-n` and `--namespace` name the namespace of etcd, and Temporal's namespace is only `--temporal-namespace`.
 - Without a namespace, the plugin uses that of the kubeconfig's context. `-A` selects every namespace, where a command
   can do without one.
-- The plugin runs in [local mode](../start/install.md#local-mode), unless a Temporal is configured."""
+- The plugin runs in [local mode](../start/install.md#local-mode), unless a Temporal is configured.
+
+A command takes all [common options](#common-options), unless its section says otherwise. The exit codes are those of
+[the contract](contract.md#outcomes), unless the command names its own."""
 SETTINGS_INTRODUCTION = """\
 The worker, the HTTP API and the command line read their settings from environment variables. Separate the items of a
 list with commas. The worker's numbers of seconds may also be written as durations, such as `2h`.
-
-Each program warns of a variable that begins with `REPLACE_ETCD_` but is no setting, and names the nearest setting. The
-variables that Kubernetes sets for a Service get no warning.
 
 The addresses and credentials of other systems come from their usual variables:
 
@@ -108,58 +112,102 @@ def bullets(lines: Iterable[str]) -> str:
     return "\n".join(wrapped(f"- {line}", indent="  ") for line in lines)
 
 
+class Descriptions:
+    """Describes each parameter once on a page. A later section names the section that has the description."""
+
+    def __init__(self) -> None:
+        self._sections: dict[str, str] = {}
+
+    def listed(self, section: str, parameters: Iterable[tuple[str, str]]) -> str:
+        """Return the list of a section's parameters, each of which is given as its name and its line."""
+        lines: list[str] = []
+        repeated: dict[str, list[str]] = {}
+        for name, line in parameters:
+            first = self._sections.setdefault(line, section)
+            if first == section:
+                lines.append(line)
+            else:
+                repeated.setdefault(first, []).append(f"`{name}`")
+        return bullets(
+            [*lines, *(f"As for {first}: {', '.join(names)}." for first, names in repeated.items())]
+        )
+
+
 def commands() -> Iterator[str]:
-    """Yield the blocks of the page of commands. The options that many commands share are described once."""
+    """Yield the blocks of the page of commands. An option that several commands share is described once."""
     invocation.begin(invocation.PROGRAM, [])
     program = typer.main.get_group(app)
-    yield from ("# Commands", COMMANDS_INTRODUCTION)
-    for heading, section in SECTIONS.items():
+    start = program.commands["start"]
+    common = {heading: _parameters(start, panel) for heading, panel in COMMON_PANELS.items()}
+    sections = {
+        heading: dict(each for word in words for each in _with_subcommands(word, program.commands[word]))
+        for heading, words in SECTIONS.items()
+    }
+    uses = Counter(
+        each for section in sections.values() for command in section.values() for each in _own(command)
+    )
+    descriptions = Descriptions()
+    yield from ("# Commands", COMMANDS_INTRODUCTION, "## Options of many commands")
+    frequent = [each for each, count in uses.items() if count >= MANY_COMMANDS]
+    yield descriptions.listed("[many commands](#options-of-many-commands)", frequent)
+    for heading, section in sections.items():
         yield f"## {heading}"
-        for name in section:
-            yield from _command(name, program.commands[name])
+        for name, command in section.items():
+            usage = [invocation.PROGRAM, name, *command.collect_usage_pieces(typer.Context(command))]
+            yield from (f"### {name}", f"`{' '.join(usage)}`", *paragraphs(command.help))
+            yield descriptions.listed(f"[{name}](#{name.replace(' ', '-')})", _own(command))
+            if not isinstance(command, TyperGroup) or command.invoke_without_command:
+                yield wrapped(_common_options(command, [*chain(*common.values())]))
 
     yield "## Common options"
-    yield "Each command above says which of these options it takes."
-    start = program.commands["start"]
-    for heading, panel in (
-        ("Options for the cluster", CLUSTER_PANEL),
-        ("Options for Temporal", TEMPORAL_PANEL),
-    ):
+    for heading, options in common.items():
         yield f"### {heading}"
-        yield bullets(_parameter(start, each) for each in _parameters(start, panel))
+        yield bullets(_parameter(start, each) for each in options)
     yield "### Options without a command"
     yield bullets(_parameter(program, each) for each in _parameters(program, None))
 
-    yield "## Exit codes"
-    yield "These codes apply unless a command names its own. [The contract](contract.md) has the code of each outcome."
-    codes = [each.split(maxsplit=1) for each in EXIT_CODES.removeprefix("Exit codes:").split(";")]
-    yield bullets(f"`{code}`: {sentence(meaning)}" for code, meaning in codes)
 
-
-def _command(name: str, command: Any) -> Iterator[str]:
-    """Yield the blocks of a command and of its subcommands. Typer does not export the types of both."""
-    usage = " ".join([invocation.PROGRAM, name, *command.collect_usage_pieces(typer.Context(command))])
-    yield f"### {name}"
-    yield f"```text\n{usage}\n```"
-    yield from paragraphs(command.help)
-    yield bullets(_parameter(command, each) for each in _parameters(command, None))
-    common = [*_parameters(command, CLUSTER_PANEL), *_parameters(command, TEMPORAL_PANEL)]
-    if common:
-        flags = ", ".join(f"`{each.opts[-1]}`" for each in common)
-        yield wrapped(f"[Common options](#common-options): {flags}.")
+def _with_subcommands(name: str, command: Any) -> Iterator[tuple[str, Any]]:
+    """Yield a command and its visible subcommands, with their names. Typer does not export the types of both."""
+    yield name, command
     if isinstance(command, TyperGroup):
         for word, subcommand in command.commands.items():
             if not subcommand.hidden:
-                yield from _command(f"{name} {word}", subcommand)
+                yield from _with_subcommands(f"{name} {word}", subcommand)
+
+
+def _own(command: Any) -> list[tuple[str, str]]:
+    """Return the name and the line of each parameter that is no common option."""
+    return [(_name(command, each), _parameter(command, each)) for each in _parameters(command, None)]
+
+
+def _common_options(command: Any, common: list[Any]) -> str:
+    """Say which common options a command takes, by the shorter of the two lists; nothing if it takes all."""
+    taken = {each.name for panel in COMMON_PANELS.values() for each in _parameters(command, panel)}
+    present = [f"`{each.opts[-1]}`" for each in common if each.name in taken]
+    absent = [f"`{each.opts[-1]}`" for each in common if each.name not in taken]
+    if not absent:
+        return ""
+    if not present:
+        return "Common options: none."
+    if len(absent) < len(present):
+        return f"Common options: all except {', '.join(absent)}."
+    return f"Common options: only {', '.join(present)}."
+
+
+def _name(command: Any, parameter: Any) -> str:
+    """Return an argument's placeholder, or an option's first long spelling."""
+    if parameter.param_type_name == "argument":
+        return str(parameter.get_help_record(typer.Context(command))[0].partition(" <")[0])
+    return next(str(flag) for flag in parameter.opts if flag.startswith("--"))
 
 
 def _parameters(command: Any, panel: str | None) -> list[Any]:
     """Return the visible parameters in a panel of common options; with None, the command's own parameters."""
-    common = (CLUSTER_PANEL, TEMPORAL_PANEL)
     visible = [each for each in command.params if not each.hidden]
     if panel is None:
         visible.sort(key=lambda each: each.param_type_name != "argument")
-        return [each for each in visible if each.rich_help_panel not in common]
+        return [each for each in visible if each.rich_help_panel not in COMMON_PANELS.values()]
     return [each for each in visible if each.rich_help_panel == panel]
 
 
@@ -197,7 +245,8 @@ def settings() -> Iterator[str]:
             f"A kubeconfig: {KUBECONFIG_LIMIT // MIB} MiB.",
             f"A history for `audit import`: {HISTORY_LIMIT // MIB} MiB.",
             f"Every other file, such as a certificate, a key, tokens or `--input`: {USUAL_LIMIT // MIB} MiB.",
-            "A snapshot for `recover` is limited only by the free space for its copies.",
+            f"A packed snapshot for `recover`: {LARGEST_UNPACKED // 2**30} GiB when unpacked. "
+            "Any other snapshot is limited only by the free space for its copies.",
         ]
     )
 
@@ -226,6 +275,7 @@ def routes() -> Iterator[str]:
     """Yield the blocks of the page of routes. OpenAPI has no place for roles, so they come from the dependencies."""
     found = [route for router in ROUTERS for route in router.routes if isinstance(route, APIRoute)]
     paths = get_openapi(title="replace-etcd", version="any", routes=found)["paths"]
+    descriptions = Descriptions()
     yield from ("# Routes of the HTTP API", ROUTES_INTRODUCTION)
     for route in found:
         for method in sorted(route.methods or ()):
@@ -233,13 +283,16 @@ def routes() -> Iterator[str]:
             yield f"## `{method} {route.path}`"
             yield wrapped(f"{sentence(operation['summary'])} {_roles(route)}")
             yield from paragraphs(operation["description"])
-            yield bullets(map(_request_parameter, operation.get("parameters", [])))
+            parameters = [
+                (each["name"], _request_parameter(each)) for each in operation.get("parameters", [])
+            ]
+            yield descriptions.listed(f"`{method} {route.path}`", parameters)
 
 
 def _roles(route: APIRoute) -> str:
     for dependency in route.dependant.dependencies:
         if isinstance(dependency.call, Permitted):
-            return f"The token needs the role {' or '.join(f'`{role}`' for role in dependency.call.roles)}."
+            return f"Required role: {' or '.join(f'`{role}`' for role in dependency.call.roles)}."
     return "This route needs no token."
 
 

@@ -7,6 +7,7 @@ import pytest
 
 from replace_etcd.api.authentication import OPEN_PATHS
 from scripts import reference
+from tests.support.repository.documents import section
 
 
 @pytest.fixture(scope="module")
@@ -32,3 +33,29 @@ def test_only_the_open_routes_are_said_to_need_no_token(pages):
 def test_help_text_is_not_read_as_markup():
     text = "Use --dry-run or REPLACE_ETCD_LOCAL for <all> [or *]."
     assert reference.markdown(text) == r"Use `--dry-run` or `REPLACE_ETCD_LOCAL` for &lt;all> \[or \*\]."
+
+
+def test_a_repeated_parameter_names_the_section_that_describes_it():
+    descriptions = reference.Descriptions()
+    first = [("--json", "Print JSON."), ("--by", "Your name.")]
+    second = [("--json", "Print JSON."), ("--by", "The approver.")]
+    assert descriptions.listed("start", first) == "- Print JSON.\n- Your name."
+    assert descriptions.listed("approve", second) == "- The approver.\n- As for start: `--json`."
+
+
+@pytest.mark.parametrize(
+    ("command", "said"),
+    [
+        ("start", []),
+        ("audit", []),
+        ("audit list", ["all except `--address`, `--temporal-namespace`, `--profile`, `--config-file`."]),
+        (
+            "api",
+            ["only `--admin-cluster`, `--address`, `--temporal-namespace`, `--profile`, `--config-file`."],
+        ),
+        ("demo", ["none."]),
+    ],
+)
+def test_a_command_says_if_it_lacks_a_common_option(pages, command, said):
+    text = section(pages[reference.FOLDER / "commands.md"], command)
+    assert re.findall(r"^Common options: (.*)", text, re.M) == said
