@@ -49,7 +49,14 @@ def what_to_look_at(incident: ObservedIncident) -> Remedy | None:
             return look
         if finding.cause is Cause.UNKNOWN_ERROR and (look := _unproved_input(observed, pod)):
             return look
-    return None
+    return next(filter(None, (_why_not_created(observed.member(pod), observed) for pod in to_replace)), None)
+
+
+def _why_not_created(member: MemberEvidence, observed: Observation) -> Remedy | None:
+    """Only Events say why the kubelet creates no container, as for a missing volume. A new member would wait, too."""
+    if member.container_status.waiting.reason != "ContainerCreating" or not _lacks_events(member):
+        return None
+    return _to_read_events(member, observed.namespace, "why its container is not created")
 
 
 def _unasked(observed: Observation) -> Remedy | None:
@@ -79,13 +86,21 @@ def _unread(member: MemberEvidence, namespace: str) -> Remedy | None:
             kubectl(namespace, "logs", member.runs_in, "-c", member.container),
             why=f"the log of {member.name} may show the cause, but was not read ({quoted(why)})",
         )
-    if member.container_status.restarts and any(fact.what == EVENTS for fact in member.unread):
-        return Remedy.of(
-            f"read the Events of {member.name}",
-            kubectl(namespace, "describe", "pod", member.name),
-            why=f"only the Events of {member.name} show whether a probe restarts that pod",
-        )
+    if member.container_status.restarts and _lacks_events(member):
+        return _to_read_events(member, namespace, "whether a probe restarts that pod")
     return None
+
+
+def _lacks_events(member: MemberEvidence) -> bool:
+    return any(fact.what == EVENTS for fact in member.unread)
+
+
+def _to_read_events(member: MemberEvidence, namespace: str, question: str) -> Remedy:
+    return Remedy.of(
+        f"read the Events of {member.name}",
+        kubectl(namespace, "describe", "pod", member.name),
+        why=f"only the Events of {member.name} show {question}",
+    )
 
 
 def changed_inputs(observed: Observation) -> list[str]:

@@ -52,6 +52,7 @@ ATTACHED_ELSEWHERE = "Multi-Attach|Waiting for detach"
 """The words up to Kubernetes 1.34, and those of 1.37. The Event's reason is the same for every failed attachment."""
 INSUFFICIENT = re.compile(r"Insufficient ([\w/-]+(?:\.[\w/-]+)*)")
 NO_FREE_VOLUME = "didn't find available persistent volumes"
+UNBOUND_CLAIM = "unbound immediate PersistentVolumeClaims"
 APART = "anti-affinity rules|topology spread"
 NO_FREE_PORT = "didn't have free ports"
 OF_OTHER_FILTERS = re.compile(

@@ -1,6 +1,6 @@
 """Every way to start and to answer each kind of run, with a worker that insists on verified approvals.
 
-docs/concepts/approval.md has the two tables. test_verified_answers.py has the attempts to forge an answer.
+docs/concepts/approval.md has the rules. test_verified_answers.py has the attempts to forge an answer.
 """
 
 import asyncio

@@ -106,6 +106,11 @@ CASES = [
         unscheduled("3 node(s) didn't find available persistent volumes to bind"),
         "a PersistentVolume",
     ),
+    (
+        "unbound claim",
+        unscheduled("pod has unbound immediate PersistentVolumeClaims"),
+        "why that claim is not bound",
+    ),
     ("full nodes", unscheduled("3 Insufficient memory"), "resources.requests.memory in"),
     (
         "anti-affinity",

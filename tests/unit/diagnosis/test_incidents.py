@@ -161,6 +161,7 @@ def test_member_gets_no_other_cause_without_the_entry_of_its_own(name, monkeypat
                     continue
                 is_general = other.cause is true.cause and other.entry.name in (
                     "scheduler",
+                    "unbound claim",
                     "kubelet",
                     "mount",
                     "failed exec",

@@ -29,6 +29,8 @@ IN_CI = (
     "hasty-probe",
     "new-but-told-existing",
     "new-pod-asks-for-a-bare-name",
+    "no-storage-class",
+    "node-is-reinstalled",
     "token-key-is-invalid",
 )
 FORBIDDEN = FailedRead("the object", "forbidden", Forbidden(403, "Forbidden", "forbidden"))
