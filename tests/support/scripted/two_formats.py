@@ -11,6 +11,7 @@ from temporalio.worker import UnsandboxedWorkflowRunner, Worker
 
 from activities.engine import runs
 from activities.engine.audit_log import AuditActivities
+from activities.fleet import ReplacementRunActivities
 from replace_etcd.audit.keeper import AuditKeeper
 from replace_etcd.models import changed
 from replace_etcd.models.phase import IRREVERSIBLE, Phase, further
@@ -90,7 +91,7 @@ class TwoFormats(ScriptedWorker):
                 self.script.play,
                 *(of_runs.examine_reset, of_runs.request_cancellation),
                 *(of_audit.append_audit_events, of_audit.check_approval),
-                runs.ReplacementRunActivities(self.client).wait_for_replacement,
+                ReplacementRunActivities(self.client).wait_for_replacement,
             ],
             "identity": "scripted" + (IDENTITY_SUFFIX if number == FORMAT else ""),
             "max_heartbeat_throttle_interval": timedelta(milliseconds=100),
