@@ -139,7 +139,7 @@ class Run(BaseRun[ReplacementRequest, Steps, Report]):
 
     @property
     def lifts_budget(self) -> bool:
-        """Whether the failed pod is evicted in spite of its budget: with `--pdb delete`, and only before a removal."""
+        """Whether the failed pod is evicted in spite of its budget: unless `--pdb keep`, and only before a removal."""
         deletes = PdbMode.DELETE == self.request.pod_disruption_budget == self.target.pdb_mode
         return deletes and not self.follows_a_removal
 

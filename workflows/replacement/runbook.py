@@ -68,12 +68,12 @@ async def replace_member(run: Run) -> None:  # noqa: PLR0912, PLR0915 - the runb
         # The utility Pod comes early, so that a wrong image, Secret or volume is found before the eviction.
         if not run.target.claim_is_exclusive:
             await run.step(Utility.create_utility_pod)                            # 6
-        if run.lifts_budget:                                                      # --pdb delete
-            await run.step(Budget.protect_survivors, backup=run.backup)
-            await run.step(Node.evict_failed_pod, silent_since=run.silent_since, is_budget_strict=True)
-        else:
-            await run.step(Node.evict_failed_pod, silent_since=run.silent_since)  # 4: evict
+        if run.lifts_budget:                                                      # the default
             await run.step(Budget.protect_survivors, backup=run.backup)           # 2: the PDB becomes strict
+            await run.step(Node.evict_failed_pod, silent_since=run.silent_since, is_budget_strict=True)  # 4: evict
+        else:                                                                     # --pdb keep, or resumed
+            await run.step(Node.evict_failed_pod, silent_since=run.silent_since)
+            await run.step(Budget.protect_survivors, backup=run.backup)
         if run.target.claim_is_exclusive:                                         # ReadWriteOncePod
             await run.step(Utility.create_utility_pod)
         if run.drains_node and not run.steps.member_removal.is_removed:
@@ -157,7 +157,7 @@ COMPENSATIONS = (
     delete_replacement_record,
 )
 """The rollback, which is not the steps in reverse. Restoring the PodDisruptionBudget is always safe, so it comes first,
-and the node is uncordoned last (docs/contributors/safety.md#stop-and-resume, rule 2)."""
+and the uncordon follows the flag (docs/contributors/safety.md#stop-and-resume, rule 2)."""
 
 
 async def leave_safe_state(steps: Steps, *, removed: bool) -> Failure | str:
