@@ -15,10 +15,11 @@ from datetime import timedelta
 from activities import Activities
 from replace_etcd.diagnosis.changes.safe_start import remedy_to_turn_off
 from replace_etcd.etcd import removal
+from replace_etcd.etcd.failure_watch import seconds_to_watch
 from replace_etcd.etcd.joining import NewMember
 from replace_etcd.etcd.learner import Learner
 from replace_etcd.etcd.progress import Progress, wait_until
-from replace_etcd.etcd.survivors import GONE_PROBE_SECONDS, LAST_PROBE_SECONDS, seconds_to_watch
+from replace_etcd.etcd.survivors import GONE_PROBE_SECONDS, LAST_PROBE_SECONDS
 from replace_etcd.kubernetes.cluster import POD, STATEFUL_SET
 from replace_etcd.kubernetes.edits import stopped_pod
 from replace_etcd.kubernetes.edits.headless_service import publish_all_pods, restore_headless_service

@@ -19,7 +19,8 @@ from temporalio.exceptions import ApplicationError, ApplicationErrorCategory
 
 from activities import Activities
 from replace_etcd.diagnosis.waiting import explaining_timeout
-from replace_etcd.etcd.survivors import LAST_PROBE_SECONDS, seconds_to_watch
+from replace_etcd.etcd.failure_watch import seconds_to_watch
+from replace_etcd.etcd.survivors import LAST_PROBE_SECONDS
 from replace_etcd.kubernetes.cluster import NODE, POD, Eviction, Patch, now_of
 from replace_etcd.kubernetes.edits.cordon import (
     HOLDER_PREFIX,

@@ -38,7 +38,7 @@ from replace_etcd.models.plan import Check, Judged, Verdict
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.replacement.preflight.attempt import PreflightAttempt
-from replace_etcd.replacement.preflight.facts import IdentifiedEtcd, Manifest, Members, Resumption
+from replace_etcd.replacement.preflight.facts import IdentifiedEtcd, Manifest, Members, Resumption, Silence
 from replace_etcd.replacement.preflight.new_volume import has_claim
 from replace_etcd.replacement.preflight.procedure import PlannedProcedure
 from replace_etcd.runs.step import report_progress
@@ -59,18 +59,6 @@ _OF_ONE_POD = re.compile(r"\S*[\d/]\S*")
 """Paths, addresses and IDs differ between the member and the trial."""
 _NO_ROLLOUT = "set updateStrategy to OnDelete before any edit, because a rollout would restart a survivor"
 _NOT_MOUNTED = "no such file or directory"
-
-
-@dataclass(frozen=True)
-class Silence:
-    """What is known of the failed member once a survivor has probed it."""
-
-    members: Members
-    checks: list[Check]
-    since: float | None = None
-    """When the failed member first failed to answer, by the monotonic clock; None if no probe was needed."""
-    diagnosis: EtcdDiagnosis | None = None
-    """The diagnosis as the plan shows it, if the cause was checked."""
 
 
 @dataclass(frozen=True)

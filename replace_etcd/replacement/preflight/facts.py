@@ -373,6 +373,28 @@ class IdentifiedEtcd:
 
 
 @dataclass(frozen=True)
+class Silence:
+    """What is known of the failed member once a survivor has probed it."""
+
+    members: Members
+    checks: list[Check]
+    since: float | None = None
+    """When the failed member first failed to answer, by the monotonic clock; None if no probe was needed."""
+    diagnosis: EtcdDiagnosis | None = None
+    """The diagnosis as the plan shows it, if the cause was checked."""
+
+
+@dataclass(frozen=True)
+class ConfirmedEtcd(IdentifiedEtcd):
+    """An etcd whose failed member was probed, and whose survivors were checked."""
+
+    silence: Silence = field(kw_only=True)
+    has_own_alarm: bool = False
+    is_fatal: bool = False
+    """Whether the survivors could not be asked, so that the later subjects have nothing to examine."""
+
+
+@dataclass(frozen=True)
 class Unidentified:
     """What is known of an etcd in which no member can be replaced."""
 

@@ -39,6 +39,7 @@ from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.replacement.preflight.attempt import PreflightAttempt
 from replace_etcd.replacement.preflight.facts import (
     CertificateMounts,
+    ConfirmedEtcd,
     IdentifiedEtcd,
     Manifest,
     Placement,
@@ -51,7 +52,6 @@ from replace_etcd.replacement.preflight.new_volume import or_move
 from replace_etcd.replacement.preflight.old_pod import check_old_pod
 from replace_etcd.replacement.preflight.procedure import PlannedProcedure
 from replace_etcd.replacement.preflight.stateful_set import PodNeeds
-from replace_etcd.replacement.preflight.survivors import ConfirmedEtcd
 from replace_etcd.runs.toolbox import Toolbox
 from replace_etcd.runtime.gather import gather
 

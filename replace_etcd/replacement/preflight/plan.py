@@ -23,7 +23,7 @@ from replace_etcd.replacement.preflight.cause import (
     diagnosis_for_move,
     try_isolated_starts,
 )
-from replace_etcd.replacement.preflight.facts import Budget, Placement, Site, Unidentified
+from replace_etcd.replacement.preflight.facts import Budget, ConfirmedEtcd, Placement, Site, Unidentified
 from replace_etcd.replacement.preflight.image_scripts import examine_scripts
 from replace_etcd.replacement.preflight.members import examine_members
 from replace_etcd.replacement.preflight.new_member import check_new_member, check_probes, examine_service
@@ -42,7 +42,7 @@ from replace_etcd.replacement.preflight.stateful_set import (
     PodNeeds,
     examine_stateful_set,
 )
-from replace_etcd.replacement.preflight.survivors import ConfirmedEtcd, examine_survivors, with_snapshot_copy
+from replace_etcd.replacement.preflight.survivors import examine_survivors, with_snapshot_copy
 from replace_etcd.replacement.preflight.target import target_of
 from replace_etcd.replacement.preflight.volume import check_claims
 

@@ -1,7 +1,7 @@
 """The survivors: they keep the quorum without the failed member, have the same data, and their snapshot has a place."""
 
 from collections.abc import Collection, Iterable
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from replace_etcd.diagnosis.advice.combined import NO_QUORUM
@@ -31,8 +31,9 @@ from replace_etcd.models.request import JoinAs
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.replacement.preflight import authentication
 from replace_etcd.replacement.preflight.attempt import PreflightAttempt
-from replace_etcd.replacement.preflight.cause import Silence, confirm_silence
+from replace_etcd.replacement.preflight.cause import confirm_silence
 from replace_etcd.replacement.preflight.facts import (
+    ConfirmedEtcd,
     IdentifiedEtcd,
     Members,
     ReplacedMember,
@@ -57,16 +58,6 @@ class AskedSurvivors:
     has_own_alarm: bool = False
     """Whether the failed member has raised an alarm."""
     is_fatal: bool = False
-
-
-@dataclass(frozen=True)
-class ConfirmedEtcd(IdentifiedEtcd):
-    """An etcd whose failed member was probed, and whose survivors were checked."""
-
-    silence: Silence = field(kw_only=True)
-    has_own_alarm: bool = False
-    is_fatal: bool = False
-    """Whether the survivors could not be asked, so that the later subjects have nothing to examine."""
 
 
 async def examine_survivors(

@@ -16,22 +16,22 @@ from replace_etcd.models.plan import Member, Resume, Verdict
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.target import Survivor
 from replace_etcd.replacement.preflight.attempt import PreflightAttempt
-from replace_etcd.replacement.preflight.cause import Silence
 from replace_etcd.replacement.preflight.facts import (
     CertificateMounts,
+    ConfirmedEtcd,
     Manifest,
     Members,
     ReplacedMember,
     ReplicaNode,
     ReplicaVolume,
     Resumption,
+    Silence,
     Site,
     Unfinished,
 )
 from replace_etcd.replacement.preflight.procedure import PlannedProcedure
 from replace_etcd.replacement.preflight.procedures.runbook import PlannedRunbook
 from replace_etcd.replacement.preflight.resume import resume_with_silent_member
-from replace_etcd.replacement.preflight.survivors import ConfirmedEtcd
 from replace_etcd.settings import Settings
 from tests.support.doubles import stateful_sets
 from tests.support.etcd.scripted_etcd import NAMES, ScriptedEtcd, status_of

@@ -13,8 +13,14 @@ from replace_etcd.kubernetes.shapes.pod_template import find_flag
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.steps import StepResult
 from replace_etcd.replacement.preflight.attempt import PreflightAttempt
-from replace_etcd.replacement.preflight.cause import Silence, confirm_silence
-from replace_etcd.replacement.preflight.facts import IdentifiedEtcd, Manifest, Unfinished, Unidentified
+from replace_etcd.replacement.preflight.cause import confirm_silence
+from replace_etcd.replacement.preflight.facts import (
+    IdentifiedEtcd,
+    Manifest,
+    Silence,
+    Unfinished,
+    Unidentified,
+)
 from replace_etcd.replacement.preflight.members import examine_members
 from replace_etcd.replacement.preflight.procedures.runbook import PlannedRunbook
 from replace_etcd.replacement.preflight.stateful_set import ExaminedObjects

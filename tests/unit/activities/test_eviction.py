@@ -13,7 +13,8 @@ from temporalio.testing import ActivityEnvironment
 from activities.replacement import node
 from activities.replacement.node import NodeActivities
 from replace_etcd.etcd import survivors
-from replace_etcd.etcd.survivors import pause_before_next_probe, recorded_seconds, still_to_watch
+from replace_etcd.etcd.failure_watch import recorded_seconds, still_to_watch
+from replace_etcd.etcd.survivors import pause_before_next_probe
 from replace_etcd.kubernetes.cluster import PDB, POD, Eviction
 from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.models.errors import ClusterError, Conflict, PreconditionFailed, Recovered
