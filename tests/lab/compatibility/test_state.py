@@ -12,6 +12,7 @@ from temporalio.worker import UnsandboxedWorkflowRunner, Worker
 from replace_etcd.models.etcd_diagnosis import EtcdDiagnosis
 from replace_etcd.models.record import RECORD
 from replace_etcd.stored import record_from
+from replace_etcd.stored.twins import WITHDRAWN
 from tests.support.faults import user_cluster
 from tests.support.product import WITHIN, product_on_model
 from tests.support.releases.keep_state import IN_PLACE, WITH_NEW_VOLUME, answers_of, confirm_node_down
@@ -194,7 +195,8 @@ async def test_the_audit_has_the_same_answers_and_its_chain_continues(product, r
     runs, known = (answers["audit list --plans"]["items"] for answers in (now, before))
     assert len(runs) > len(known)
     del runs[: -len(known)]  # the newest come first
-    assert [*changes(before, now, "answers", values=True)] == []
+    changed = changes(before, now, "answers", values=True)
+    assert [each for each in changed if WITHDRAWN not in each] == []  # that advice is no longer shown
 
 
 @pytest.mark.tier("ci")

@@ -75,5 +75,6 @@ class Fuzzer:
                 case.query["wait"] = 0.1  # the known run does not change
         answer = case.call(headers=self._headers, session=session)
         self.seen[answer.status_code] += 1
-        assert answer.status_code < 500, f"{case.as_curl_command()}: {answer.text}"
+        is_not_set_up = answer.status_code == 503 and "PagerDuty is not set up" in answer.text
+        assert answer.status_code < 500 or is_not_set_up, f"{case.as_curl_command()}: {answer.text}"
         case.validate_response(answer, checks=CHECKS)

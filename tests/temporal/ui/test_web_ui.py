@@ -12,6 +12,7 @@ from lab.temporal_server import TemporalServer
 from replace_etcd.models.plan import DrainedPod
 from replace_etcd.models.steps import PreflightResult
 from replace_etcd.temporal import replacements
+from replace_etcd.temporal.encryption import Encryption, data_converter
 from tests.support.clients.terminal import Terminal, client, script, user_cluster, working
 from tests.support.clients.web_ui import web_ui
 from tests.support.repository import documents
@@ -69,7 +70,10 @@ async def test_replacement_is_started_from_the_form_and_shown_to_its_end(
 @pytest.mark.timeout(600)
 async def test_run_with_a_random_id_is_found_and_answered_in_the_web_ui(server, client, script, user_cluster):
     script.queue = "replace-etcd"
-    async with working(client, script), web_ui(server.ui, height=1400) as ui:
+    as_deployed = Client(
+        **client.config() | {"data_converter": data_converter(Encryption(None), encrypts=False)}
+    )
+    async with working(as_deployed, script), web_ui(server.ui, height=1400) as ui:
         await ui.fill_in_the_start_form(
             "", json.dumps({"user_cluster": user_cluster, "require_approval": True})
         )
