@@ -100,7 +100,7 @@ async def test_watch_shows_the_retry_of_a_step_whose_worker_was_lost(
             _ = [line async for line in _until(process.stdout, "2 of 5 pods gone")]
             await connection.aclose()  # to the server it looks like a worker that was killed
             _ = [line async for line in _until(process.stdout, "the worker does not answer")]
-            script.says["drain_node"] = "3 of 5 pods gone"
+            script.says["drain_node"] = ("3 of 5 pods gone",)
             async with working(client, script):
                 lines = [line.decode() async for line in _until(process.stdout, "3 of 5 pods gone")]
                 script.release("drain_node")
