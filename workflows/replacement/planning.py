@@ -37,8 +37,8 @@ async def make_first_plan(run: Run) -> None:
 
 async def get_approval(run: Run) -> None:
     """Get the approval that the request or the worker requires, from the parent workflow or from a person."""
-    if run.parent:
-        await take_approval_of_parent(run, run.parent)
+    if parent := run.rollback.parent:
+        await take_approval_of_parent(run, parent)
     else:
         await follow_approval_policy(run)
     if run.request.require_approval:

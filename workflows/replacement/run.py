@@ -124,13 +124,12 @@ class Run(BaseRun[ReplacementRequest, Steps, Report]):
         """Whether this run has moved the replica to a new volume."""
         self.utility_pod = UtilityPodReady(uid="")
         """The Pod that takes the snapshot and wipes the volume. In place, that is the new member's Pod."""
-        self.parent: Parent | None = None
         self._utility_pods_lost = 0
 
     def begin(self, request: ReplacementRequest, parent: Parent | None) -> None:
         """Take the workflow's input."""
         self.report.begin(request)
-        self.parent = self.audit.parent = self.rollback.parent = parent
+        self.audit.parent = self.rollback.parent = parent
 
     @property
     def follows_a_removal(self) -> bool:

@@ -49,7 +49,10 @@ def what_to_look_at(incident: ObservedIncident) -> Remedy | None:
             return look
         if finding.cause is Cause.UNKNOWN_ERROR and (look := _unproved_input(observed, pod)):
             return look
-    return next(filter(None, (_why_not_created(observed.member(pod), observed) for pod in to_replace)), None)
+    for pod in to_replace:
+        if look := _why_not_created(observed.member(pod), observed):
+            return look
+    return None
 
 
 def _why_not_created(member: MemberEvidence, observed: Observation) -> Remedy | None:

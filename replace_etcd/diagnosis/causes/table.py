@@ -185,7 +185,7 @@ TABLE: list[EtcdEntry | Entry] = [
           "check that the quoted provisioner runs, and read its log for {claim}", marks=Mark.ON_ANY_VOLUME),
     Entry("unbound claim", PodStage.UNSCHEDULED, saying(pod.scheduler, pod.UNBOUND_CLAIM),
           Cause.UNSCHEDULABLE, "cannot be scheduled: its claim has no volume",
-          "read in the Events of the claim of {pod} why that claim is not bound"),
+          "read the Events of the claim of {pod} to learn why that claim is not bound"),
     Entry("cordon", PodStage.UNSCHEDULED, pod.cordon, Cause.UNSCHEDULABLE, "cannot be scheduled",
           "uncordon the node {node}, if its maintenance is over", "the node {node} is cordoned",
           commands=remedies.uncordon),
