@@ -91,7 +91,6 @@ class PodTrials:
     def __init__(self, cluster: DrillCluster) -> None:
         self._cluster = cluster
         self._has_snapshot = False
-        self._is_cut_off = False
 
     async def run(self, attempt: PreflightAttempt, input: StepInput, listed: list[Member]) -> list[Check]:
         """Return the verdicts for one member. One Pod runs at a time, because a quota may have room for only one."""
@@ -138,7 +137,7 @@ class PodTrials:
         if (access.cacert or access.cert) and not (target.certificates_secret or target.certificate_volumes):
             return [not_tried(SNAPSHOT, "only a pod under the member's name gets etcd's certificates")]
         checks = await verdicts_of(attempt, CONNECTION, self._connect(tools, target, pod))
-        if any_refusal(checks) or self._is_cut_off:
+        if any(check.verdict is not Verdict.OK for check in checks):
             return checks
         if (directory := tools.settings.snapshot_dir) is None:
             return [*checks, not_tried(SNAPSHOT, "REPLACE_ETCD_SNAPSHOT_DIR is not set")]
@@ -156,7 +155,6 @@ class PodTrials:
             labels = target.pod_labels | tools.settings.pod_labels
             if outside_services(labels, self._cluster.selectors) == labels:
                 raise PreconditionFailed(error.failure, remedies=[LET_THROUGH]) from error
-            self._is_cut_off = True
             why = f"{error.failure.cause}, perhaps because a drill's Pod lacks the labels that a Service selects"
             return [not_tried(f"{CONNECTION}, and the snapshot", why)]
         if target.client_secret:
