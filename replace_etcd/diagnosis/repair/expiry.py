@@ -96,7 +96,9 @@ def remedy_to_renew(observed: Observation, expired: list[CertificateFile]) -> Re
     has_sub_path = any(source and source.by_sub_path for source in sources)
     needs_restart = any(file.is_authority for file in expired) or has_sub_path
     if not all(sources):
-        return Remedy.of(f"renew {', '.join(paths)}, which are not all in a Secret")
+        return Remedy.of(
+            f"renew {', '.join(paths)}", why="the pod template names no key of a Secret for each"
+        )
     keys: dict[str, list[str]] = defaultdict(list)
     for source in filter(None, sources):
         keys[source.secret].append(source.key)

@@ -15,7 +15,6 @@ from replace_etcd.kubernetes.objects import (
     Object,
     PodTemplate,
     Volume,
-    VolumeMount,
 )
 from replace_etcd.kubernetes.shapes.etcdctl_access import (
     CREDENTIALS,
@@ -80,12 +79,11 @@ class SecretKey(NamedTuple):
 
 
 def secret_key_of(template: PodTemplate, container: Container, file: str) -> SecretKey | None:
-    """Return the Secret and the key from which a file comes; None if the manifest does not show a single Secret."""
-    found = certificate_volumes(template, container, EtcdctlAccess(endpoint=""), [file])
-    if not found:
+    """Return the Secret and the key from which a file comes; None if the manifest does not show a single key."""
+    mount = mount_of_file(container, file)
+    if mount is None or mount.sub_path_expression:  # with subPathExpr, each pod may get another key
         return None
-    source = Volume(found[0]["source"])
-    mount = VolumeMount(found[0]["mount"])
+    source = template.volume(mount.name)
     path = posixpath.normpath(posixpath.join(mount.sub_path, posixpath.relpath(file, mount.path)))
     projected = [projection.secret for projection in source.projections]
     secrets = [secret for secret in (source.secret, *projected) if secret]

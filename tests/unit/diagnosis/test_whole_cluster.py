@@ -95,6 +95,7 @@ def test_a_status_shows_a_full_database_if_the_alarms_may_not_be_listed():
     [
         ({"secret": {"secretName": "s"}}, {}, ("s", "a.crt", False)),
         ({"secret": {"secretName": "s"}}, {"mountPath": "/tls/a.crt", "subPath": "b"}, ("s", "b", True)),
+        ({"secret": {"secretName": "s"}}, {"mountPath": "/tls/a.crt", "subPathExpr": "$(POD).crt"}, None),
         (
             {
                 "projected": {
