@@ -61,6 +61,7 @@ from replace_etcd.models.errors import (
 )
 from replace_etcd.models.failure import Failure, as_line
 from replace_etcd.models.in_words import counted
+from replace_etcd.models.kept_data import KeptDirectory
 from replace_etcd.models.plan import Check, Checked, Member
 from replace_etcd.models.recovery import Candidate, RecoveryTarget
 from replace_etcd.models.recovery_steps import (
@@ -421,6 +422,7 @@ class RecoveryLearnerActivities(RecoveryActivities):
         """
         tools, target, departed = self._tools, input.target, addition_of(input.target).departed
         place = kept_by(target, "POD", "old").path
+        put_back: list[KeptDirectory] = []
         try:
             async with fenced(tools, input) as attempt:
                 await self._remove_second_voter(attempt, target)
@@ -430,6 +432,7 @@ class RecoveryLearnerActivities(RecoveryActivities):
                 for pod in pods:
                     await Learner(tools, attempt, target, pod).delete()
                     await self._put_old_data_back(attempt, target, pod)
+                    put_back.append(kept_by(target, pod, "old"))
                 listed = [pod for pod in departed if pod not in pods]
                 voting = [*filter((await ask_voters(tools, target)).votes, listed)] if listed else []
         except (CommandFailed, NoProgress, NotStarted, NotYet, PreconditionFailed) as error:
@@ -437,9 +440,8 @@ class RecoveryLearnerActivities(RecoveryActivities):
             if isinstance(error, RecordGone) or not is_final:
                 raise
             stays = f"a learner may be listed, and its pod's old data may be in {place}"
-            return LeftInPlace.of(error.failure.prefixed(stays))
+            return LeftInPlace.of(error.failure.prefixed(stays), no_longer_kept=put_back)
         left = left_by_rollback(listed, voting, place)
-        put_back = [kept_by(target, pod, "old") for pod in pods]
         return LeftInPlace.of(*left, note=", ".join(pods), no_longer_kept=put_back)
 
     async def _remove_second_voter(self, attempt: Attempt, target: RecoveryTarget) -> None:

@@ -14,6 +14,7 @@ from tests.unit.wiring.situations.cluster import (
     DONE,
     FAILED,
     FIRST,
+    LAST,
     LEARNER,
     NEW,
     REPLICA,
@@ -208,6 +209,11 @@ CASES = [
             "the voters still do not answer": [attempt(9), answers(ask_voters=NotYet("no answer"))],
             "the record is deleted meanwhile": [attempt(9), answers(mount=RECORD_GONE)],
             "the volume cannot be mounted": [answers(mount=NO_MOUNT)],
+            "the second volume cannot be mounted": [
+                part("addition", voters=[FIRST], departed=[REPLICA, LAST]),
+                voters_are(SURVIVORS[0]),
+                answers({"MemberVolume.has_begun_to_switch": InTurn(True, NO_MOUNT)}),
+            ],
             "somebody else has added a learner": [
                 voters_are(*SURVIVORS, LEARNER),
                 answers(remove_leftovers=[]),
