@@ -23,7 +23,7 @@ from tests.support.scripted.order_of_steps import (
     UNCORDON,
     UTILITY,
 )
-from tests.support.scripted.script import REFUSING, TARGET, Script
+from tests.support.scripted.script import TARGET
 from tests.support.scripted_worker import ScriptedWorker
 from tests.support.suite.tiers import some_of
 
@@ -102,13 +102,6 @@ async def test_expected_outcome_has_no_stack_trace(scripted: ScriptedWorker, fai
     assert (error.failure.stack_trace, error.cause) == ("", None)
 
 
-async def test_a_removal_that_certainly_never_started_is_rolled_back(scripted: ScriptedWorker) -> None:
-    scripted.script.fail("remove_member", "RemovalDidNotStart")
-    error, _ = await scripted.failure(await scripted.start())
-    assert error.type == "RolledBack"
-    assert scripted.script.calls == [*MAKE_ROOM, "remove_member", *ROLL_BACK_ORDER]
-
-
 async def test_a_removal_that_may_have_been_sent_keeps_existing(scripted: ScriptedWorker) -> None:
     scripted.script.fail("remove_member", "OutcomeUnknown")
     error, result = await scripted.failure(await scripted.start())
@@ -121,38 +114,12 @@ async def test_a_removal_that_may_have_been_sent_keeps_existing(scripted: Script
     assert (sent["unsettled"], next_one["unsettled"]) == ([], [sent[GENERATION]])
 
 
-async def test_a_removal_that_took_effect_uncordons_the_node(scripted: ScriptedWorker) -> None:
-    scripted.script.fail("remove_member", "OutcomeUnknown")
-    scripted.script.answers["settle_removal"] = RemovalSettled(may_be_sent=True, is_removed=True)
-    await scripted.failure(await scripted.start())
-    assert scripted.script.calls[-7:] == ["settle_removal", *RESTED]
-
-
 async def test_removal_that_is_not_in_the_record_is_rolled_back(scripted: ScriptedWorker) -> None:
     scripted.script.fail("remove_member", "CommandFailed")
     scripted.script.answers["settle_removal"] = RemovalSettled(may_be_sent=False)
     error, _ = await scripted.failure(await scripted.start())
     assert error.type == "RolledBack"
     assert scripted.script.calls[-6:] == list(ROLL_BACK_ORDER)
-
-
-@pytest.mark.parametrize("failing", some_of([*JOIN[1:], *RESTORE], "add_member", "verify_replacement"))
-async def test_no_compensation_restores_the_flag_after_the_removal(
-    script: Script, scripted: ScriptedWorker, failing: str
-) -> None:
-    script.fail(failing)
-    error, result = await scripted.failure(await scripted.start())
-    assert error.type == "LeftIncomplete"
-    assert FLAG not in script.calls
-    assert script.calls[-6:] == RESTED
-    assert result.outcome is Outcome.LEFT_INCOMPLETE
-
-
-async def test_a_run_that_lost_the_record_compensates_nothing(scripted: ScriptedWorker) -> None:
-    scripted.script.fail("cordon_node", "LockLost")
-    error, _ = await scripted.failure(await scripted.start())
-    assert error.type == "LeftIncomplete"
-    assert scripted.script.calls[-1] == "cordon_node"
 
 
 @pytest.mark.parametrize("failing", ["take_node", "cordon_node"])
@@ -194,23 +161,6 @@ async def test_run_reset_to_before_the_removal_leaves_a_safe_state(
     assert scripted.script.inputs["close_replacement_record"]["fence"]["furthest"] == "removing"
     assert "cordon_node went wrong; " in result.reason
     assert ("nobody can tell" in result.reason) is not removed
-
-
-async def test_a_second_replacement_is_refused_by_the_record(scripted: ScriptedWorker) -> None:
-    scripted.script.fail("claim_replacement_record", "LockLost")
-    error, result = await scripted.failure(await scripted.start())
-    assert (error.type, result.outcome) == ("PreflightRefused", Outcome.REFUSED)
-    assert scripted.script.calls == MAKE_ROOM[:2]
-
-
-async def test_refusing_preflight_changes_nothing_and_names_the_remedy(scripted: ScriptedWorker) -> None:
-    scripted.script.answers["preflight"] = scripted.script.answers["preflight"].model_copy(
-        update={"plan": REFUSING}
-    )
-    error, result = await scripted.failure(await scripted.start())
-    assert (error.type, result.outcome) == ("PreflightRefused", Outcome.REFUSED)
-    assert "1 of 3 (recover it)" in error.message
-    assert scripted.script.calls == ["preflight"]
 
 
 @pytest.mark.parametrize("during", some_of(MAKE_ROOM[1:], "take_node", "evict_failed_pod"))

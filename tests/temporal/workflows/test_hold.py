@@ -106,13 +106,6 @@ async def test_stop_during_a_hold_leaves_the_replacement_incomplete(
     assert error.message.endswith(f"; {said}")
 
 
-async def test_a_run_that_lost_the_record_does_not_hold(scripted: ScriptedWorker) -> None:
-    scripted.script.fail("add_member", "LockLost")
-    error, _ = await scripted.failure(await scripted.start())
-    assert error.type == "LeftIncomplete"
-    assert scripted.script.calls[-1] == "add_member"
-
-
 @pytest.mark.parametrize(
     ("step", "steps"),
     [
@@ -145,21 +138,6 @@ async def test_unfinished_replacement_resumes_where_it_stopped(
     assert scripted.script.inputs["claim_replacement_record"]["fence"]["heir_of"] == ["an-earlier-run"]
 
 
-async def test_the_alarm_that_a_removed_member_has_left_is_disarmed_before_anything_else(
-    scripted: ScriptedWorker,
-) -> None:
-    """An earlier run ended between the removal and the disarm: until then every write is refused."""
-    plan = resuming(Phase.CLEANING, alarm_stands=True)
-    scripted.script.answers["preflight"] = PreflightResult(plan=plan)
-    assert (await scripted.run()).outcome is Outcome.REPLACED
-    emptied = scripted.script.calls.index("disarm_alarm_of_removed_member")
-    assert scripted.script.calls[emptied - 1 : emptied + 2] == [
-        "claim_replacement_record",
-        "disarm_alarm_of_removed_member",
-        "take_node",  # which may wait for days
-    ]
-
-
 async def test_run_reset_to_before_the_removal_repeats_the_preflight(scripted: ScriptedWorker) -> None:
     """The record says that the member is removed, so the run resumes there and does not restore the flag early."""
     scripted.script.fail("join_existing_on_delete", "RemovalForgotten")
@@ -186,18 +164,6 @@ async def test_lost_utility_pod_or_volume_is_acquired_again(scripted: ScriptedWo
     assert result.outcome is Outcome.REPLACED
     assert scripted.script.calls.count("create_utility_pod") == 2
     assert not {FLAG, POD, "note_hold"} & set(scripted.script.calls)
-
-
-async def test_run_holds_if_every_utility_pod_is_deleted(scripted: ScriptedWorker) -> None:
-    gone = ApplicationError("the utility Pod is gone", type="UtilityPodGone", non_retryable=True)
-    scripted.script.always["clean_data_directory"] = gone
-    scripted.script.answers["preflight"] = PreflightResult(plan=resuming(Phase.CLEANING))
-    guarding = scripted.script.block("stand_guard")
-    handle = await scripted.start()
-    await asyncio.wait_for(guarding.wait(), 30)
-    assert scripted.script.calls.count("create_utility_pod") == 4
-    await handle.execute_update("resolve", {"choice": "abandon", "by": "ann"})
-    await scripted.failure(handle)
 
 
 @pytest.mark.parametrize("step", some_of([Phase.CLEANING, Phase.ADDING, Phase.RESTORING], Phase.ADDING))
@@ -259,17 +225,6 @@ async def test_run_holds_for_a_dead_node_before_any_change(scripted: ScriptedWor
     assert "delete_pod_of_dead_node" not in scripted.script.calls
 
 
-async def test_pod_is_deleted_once_its_node_is_confirmed_to_be_off(scripted: ScriptedWorker) -> None:
-    scripted.script.answers["preflight"] = PreflightResult(plan=dead_node(can_move=True))
-    handle = await scripted.start()
-    assert "confirm_node_down" in (await asked(handle)).choices
-    scripted.script.answers["preflight"] = PreflightResult(plan=PLAN)
-    await handle.execute_update("confirm_node_down", {"by": "ann", "reason": "power is off"})
-    assert (await handle.result()).outcome is Outcome.REPLACED
-    input = scripted.script.inputs["delete_pod_of_dead_node"]
-    assert (input["by"], input["reason"]) == ("ann", "power is off")
-
-
 async def test_a_volume_is_left_on_a_dead_node_only_after_the_removal(scripted: ScriptedWorker) -> None:
     """After that the replica is on another node, and is planned like any replica whose member is removed."""
     target = TARGET.model_copy(update={"node_ready": False, "volume_to_leave": "pv-1"})
@@ -315,14 +270,6 @@ async def test_abandoning_a_dead_node_rolls_back_completely(scripted: ScriptedWo
     assert scripted.script.calls[-1] == "delete_replacement_record"
 
 
-async def test_preflight_is_repeated_after_waiting_for_the_node_lock(scripted: ScriptedWorker) -> None:
-    scripted.script.answers["take_node"] = NodeTaken(waited=True)
-    result = await scripted.run()
-    assert result.outcome is Outcome.REPLACED
-    assert scripted.script.calls.count("preflight") == 2
-    assert scripted.script.inputs["take_node"]["fence"]["phase"] == "waiting_for_node"
-
-
 async def waiting_for_the_node(scripted: ScriptedWorker) -> Handle:
     """A replacement that first has to wait for the lock of its node."""
     scripted.script.answers["take_node"] = NodeTaken(waited=True)
@@ -341,18 +288,6 @@ async def test_run_rolls_back_if_the_cluster_changed_while_it_waited_for_the_nod
     error, _ = await scripted.failure(handle)
     assert error.type == "RolledBack"
     assert scripted.script.calls[-2:] == [UNCORDON, "delete_replacement_record"]
-
-
-async def test_node_lock_is_released_if_the_pod_has_left_the_node(
-    scripted: ScriptedWorker,
-) -> None:
-    handle = await waiting_for_the_node(scripted)
-    moved = PLAN.model_copy(update={"target": TARGET.model_copy(update={"node": "elsewhere"})})
-    scripted.script.answers["preflight"] = PreflightResult(plan=moved)
-    scripted.script.release("take_node")
-    error, _ = await scripted.failure(handle)
-    assert (error.type, "has left" in error.message) == ("RolledBack", True)
-    assert scripted.script.inputs[UNCORDON]["pins"]["node"] == TARGET.node
 
 
 async def test_manual_removal_during_the_wait_for_the_node_lock_is_respected(

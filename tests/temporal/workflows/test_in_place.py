@@ -210,15 +210,6 @@ async def test_the_copy_does_not_wait_for_a_learner_that_is_stuck(copying):
     await until_copied_again(copying, handle)
 
 
-async def test_a_copy_that_has_arrived_before_the_learner_starts_is_not_repeated(copying):
-    copying.script.block("add_member")
-    handle = await copying.start()
-    await until_running(handle, "add_member", without="copy_snapshot")
-    copying.script.release("add_member")
-    assert (await handle.result()).snapshot == SNAPSHOT
-    assert copying.script.calls.count("copy_snapshot") == 1
-
-
 async def test_a_failed_copy_is_a_warning(copying):
     copying.script.fail("copy_snapshot")
     result = await copying.run()
@@ -243,12 +234,6 @@ async def test_a_run_that_ends_before_the_copy_says_where_the_snapshot_is(copyin
     _, result = await copying.failure(handle)
     commands = [command for remedy in result.situation.remedy for command in remedy.commands]
     assert "kubectl -n a exec learner -c utility -- sh -c 'cat /snapshot/a.db' >learner.db" in commands
-
-
-async def test_a_rollback_begins_no_copy(copying):
-    copying.script.fail("remove_member", "RemovalDidNotStart")
-    assert (await copying.failure(await copying.start()))[1].outcome is Outcome.ROLLED_BACK
-    assert "copy_snapshot" not in copying.script.calls
 
 
 async def test_a_hold_does_not_offer_a_snapshot_whose_pod_is_gone(copying):

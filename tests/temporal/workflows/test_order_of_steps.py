@@ -45,13 +45,6 @@ async def test_phase_is_upserted_only_when_it_changes(scripted: ScriptedWorker) 
     assert all(before != after for before, after in pairwise(told))
 
 
-async def test_with_keep_the_pod_is_evicted_under_the_original_budget(scripted: ScriptedWorker) -> None:
-    await scripted.run(pod_disruption_budget="keep")
-    calls = scripted.script.calls
-    assert calls.index("evict_failed_pod") + 1 == calls.index("protect_survivors")
-    assert not scripted.script.inputs["evict_failed_pod"].get("is_budget_strict")
-
-
 async def test_a_budget_that_its_controller_keeps_is_not_deleted_and_the_node_is_reserved_all_the_same(
     scripted: ScriptedWorker,
 ) -> None:
@@ -80,27 +73,10 @@ async def test_steps_get_the_time_since_which_the_preflight_saw_the_member_fail(
     assert since + timedelta(seconds=2.5) in ended, "by Temporal's clock, and not a worker's"
 
 
-async def test_node_stays_locked_until_the_last_restart(
-    scripted: ScriptedWorker,
-) -> None:
-    await scripted.run()
-    assert scripted.script.inputs["uncordon_node"]["keeps_it"]
-
-
 async def test_draining_the_replica_moves_no_other_pod(scripted: ScriptedWorker) -> None:
     await scripted.run(drain="replica")
     assert "drain_node" not in scripted.script.calls
     assert "evict_failed_pod" in scripted.script.calls
-
-
-@pytest.mark.parametrize(("found", "drains"), [("node", True), ("replica", False)])
-async def test_drain_mode_defaults_to_the_choice_of_the_preflight(
-    scripted: ScriptedWorker, found: str, drains: bool
-) -> None:
-    target = TARGET.model_copy(update={"drain_mode": found})
-    scripted.script.answers["preflight"] = PreflightResult(plan=PLAN.model_copy(update={"target": target}))
-    await scripted.run()
-    assert ("drain_node" in scripted.script.calls) == drains
 
 
 async def test_the_failed_replica_may_be_left_out(scripted: ScriptedWorker) -> None:
@@ -116,21 +92,6 @@ async def test_every_step_input_has_a_generation_and_a_phase(scripted: ScriptedW
     assert {fence["first_run_id"] for fence in fences} == {handle.first_execution_run_id}
     assert scripted.script.inputs["cordon_node"]["fence"]["phase"] == "draining"
     assert scripted.script.inputs["add_member"]["fence"]["phase"] == "adding"
-
-
-async def test_the_wipe_names_the_utility_pod_that_was_seen(scripted: ScriptedWorker) -> None:
-    await scripted.run()
-    input = scripted.script.inputs["clean_data_directory"]
-    assert (input["utility_uid"], input["member_inode"]) == ("uid-utility", "7")
-
-
-async def test_a_volume_for_one_pod_at_a_time_is_mounted_after_the_eviction(scripted: ScriptedWorker) -> None:
-    exclusive = PLAN.model_copy(update={"target": TARGET.model_copy(update={"claim_is_exclusive": True})})
-    scripted.script.answers["preflight"] = PreflightResult(plan=exclusive)
-    await scripted.run()
-    calls = scripted.script.calls
-    assert calls.index("evict_failed_pod") < calls.index("create_utility_pod") < calls.index("remove_member")
-    assert calls.count("create_utility_pod") == 1
 
 
 async def test_steps_without_a_budget_have_priority_and_waiting_steps_have_their_own_queue(

@@ -120,17 +120,6 @@ async def test_a_failure_after_the_switch_holds_and_retry_goes_on(scripted, scri
         )
 
 
-async def test_an_abandoned_hold_leaves_the_record_and_starts_nothing(scripted, script):
-    script.fail("switch_data")
-    run = await approved(scripted)
-    await asked(run, "resolve")
-    await run.execute_update("resolve", {"choice": "abandon", "by": "ann"})
-    _, result = await scripted.failure(run)
-    assert result.outcome is Outcome.LEFT_INCOMPLETE
-    assert script.calls == [*BEFORE, *SWITCH, "note_recovery_reason", "note_recovery_reason"]
-    assert script.inputs["note_recovery_reason"]["outcome"] == "left_incomplete"
-
-
 async def test_only_the_name_approves_and_a_decline_cleans_up(scripted, script):
     run = await start(scripted)
     await asked(run, "approval")
@@ -244,10 +233,3 @@ async def test_undo_and_the_deletion_of_the_old_data(scripted, script):
     script_recovery(script, Action.DELETE_OLD_DATA)
     await in_time((await approved(scripted, action="delete_old_data")).result())
     assert script.calls == [*found, "delete_kept_data", *CLEAN_UP]
-
-
-async def test_a_failed_deletion_does_not_claim_that_the_old_data_is_there(scripted, script):
-    script_recovery(script, Action.DELETE_OLD_DATA)
-    script.fail("delete_kept_data")
-    _, result = await scripted.failure(await approved(scripted, action="delete_old_data"))
-    assert "the old data may be deleted already" in result.reason

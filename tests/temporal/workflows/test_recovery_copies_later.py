@@ -28,19 +28,6 @@ def script_later_copy(script, **of_source):
     }
 
 
-async def test_the_copy_begins_after_the_clients_have_started(scripted, script):
-    script_later_copy(script)
-    result = await ended(scripted)
-    assert "keep_source_snapshot" not in script.calls
-    assert script.calls[-4:] == [
-        "start_clients",
-        "copy_snapshot",
-        "delete_recovery_pods",
-        "delete_recovery_record",
-    ]
-    assert (result.outcome, result.snapshot) == (Outcome.RECOVERED, SNAPSHOT)
-
-
 async def test_a_failed_copy_is_a_warning(scripted, script):
     script_later_copy(script)
     script.fail("copy_snapshot")

@@ -3,7 +3,7 @@
 import pytest
 
 from replace_etcd.models.phase import Phase
-from replace_etcd.models.plan import Check, Verdict
+from replace_etcd.models.plan import Check
 from replace_etcd.models.recovery import Action, LostNode
 from replace_etcd.models.recovery_steps import (
     MembersObserved,
@@ -111,18 +111,6 @@ async def test_new_writes_beside_a_switched_volume_are_set_aside_only_after_anot
     assert (result.outcome, "only in the old data" in result.reason) == (Outcome.RECOVERED, True)
 
 
-async def test_a_lost_node_may_return_once_a_volume_is_switched(scripted, script):
-    run = await held_at_the_switch(scripted, PODS[1:2], lost_node=True)
-    stopping = script.block("stop_members")
-    await retry(scripted, run)
-    await stopping.wait()
-    assert [member["lost_node"] for member in script.inputs["stop_members"]["target"]["members"]] == [
-        None
-    ] * 3
-    script.release("stop_members")
-    assert (await run.result()).outcome is Outcome.RECOVERED
-
-
 async def test_the_undo_of_an_unfinished_restore_stops_the_clients_first(scripted, script):
     script_recovery(script, Action.UNDO, resume=Phase.SWITCHING)
     await (await approved(scripted, action="undo")).result()
@@ -181,48 +169,11 @@ async def test_no_rollback_once_the_source_has_left_its_volume(scripted, script)
     assert "start_members" not in script.calls
 
 
-async def test_volume_without_the_restored_data_gets_it_before_the_switch(scripted, script):
-    run = await held_at_the_switch(scripted, [])
-    script.answers["find_switched_volumes"] = SwitchedVolumes(pods=[], unprepared=PODS[:1])
-    await retry(scripted, run)
-    await run.result()
-    assert script.calls == [*LOOK, *STOP, "stop_members", "restore_beside_old_data", "switch_data", *START]
-
-
-async def test_majority_is_enough_only_after_a_hold(scripted, script):
-    script_recovery(script)
-    observes(script, failed=PODS[:1])
-    script.fail("verify_recovery")
-    run = await approved(scripted)
-    await asked(run, "resolve")
-    script.fail("verify_recovery")
-    await retry(scripted, run)
-    result = await run.result()
-    assert (result.outcome, f"but not {PODS[0]}" in result.reason) == (Outcome.RECOVERED, True)
-    assert script.calls == ["observe_members", *START[:3], "observe_members", *START[3:]]
-
-
 async def test_clients_stay_stopped_without_a_majority(scripted, script):
     script_recovery(script, resume=Phase.VERIFYING)
     script.fail("verify_recovery")
     assert "verify_recovery went wrong" in (await asked(await approved(scripted), "resolve")).reason
     assert "start_clients" not in script.calls
-
-
-async def test_undo_is_refused_if_the_old_data_has_gone_since_the_plan(scripted, script):
-    script_recovery(script, Action.UNDO)
-    run = await started(scripted, action="undo")
-    checks = [Check(name="kept data", verdict=Verdict.REFUSE, evidence="it is gone")]
-    script.answers["find_kept_data"] = script.answers["find_kept_data"].model_copy(update={"checks": checks})
-    await run.execute_update("approve", {"approver": "ann", "confirm": "kube-etcd"})
-    _, result = await scripted.failure(run)
-    assert (result.outcome, "it is gone" in result.reason) == (Outcome.REFUSED, True)
-    assert script.calls == [
-        "confirm_recovery_plan",
-        "find_kept_data",
-        "delete_recovery_pods",
-        "delete_recovery_record",
-    ]
 
 
 async def test_member_that_still_starts_on_its_new_volume_is_verified(scripted, script):

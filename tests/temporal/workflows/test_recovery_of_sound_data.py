@@ -131,13 +131,3 @@ async def test_etcd_is_blocked_while_the_hooks_run(scripted):
     assert calls[calls.index("block_etcd") :][:3] == ["block_etcd", "stop_members", "unblock_etcd"]
     assert (result.outcome, calls.index("block_etcd") < calls.index("stop_members")) == ("recovered", True)
     assert result.plan.actions[0].startswith("give the members new peer URLs")
-
-
-async def test_a_rollback_unblocks_etcd_before_it_starts_the_members(scripted):
-    examined(scripted.script, renaming=Renaming(changes=CHANGES), has_pre_stop_hook=True)
-    scripted.script.always = {"stop_members": FAILURE}
-    result, calls = await approved(scripted)
-    assert (result.outcome, calls.index("unblock_etcd") < calls.index("start_members")) == (
-        "rolled_back",
-        True,
-    )

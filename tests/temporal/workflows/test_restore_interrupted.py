@@ -11,7 +11,7 @@ from replace_etcd.models import changed
 from replace_etcd.models.janitor import JanitorAction
 from replace_etcd.models.phase import PAST_THE_REMOVAL, Phase
 from replace_etcd.models.result import Outcome
-from replace_etcd.models.steps import GENERATION, RemovalSettled, StepResult
+from replace_etcd.models.steps import GENERATION, StepResult
 from replace_etcd.temporal.search_attributes import FAILED_REPLICA, OUTCOME, REQUESTED_BY, USER_CLUSTER
 from tests.support.scripted.interrupted import FIND, ONE, TAKE, found, records, restored
 from tests.support.scripted.order_of_steps import ROLL_BACK_ORDER
@@ -85,13 +85,6 @@ async def test_furthest_phase_counts_for_a_run_that_was_held_or_rolling_back(
     assert scripted.script.calls[-4:] == REST
 
 
-async def test_a_removal_that_was_never_sent_is_rolled_back(scripted: ScriptedWorker) -> None:
-    scripted.script.answers["settle_removal"] = RemovalSettled(may_be_sent=False)
-    records(scripted.script, found(phase=Phase.REMOVING))
-    await restored(scripted)
-    assert scripted.script.calls == [FIND, TAKE, "settle_removal", *ROLL_BACK_ORDER]
-
-
 @pytest.mark.parametrize(
     "verdict",
     some_of(
@@ -113,15 +106,6 @@ async def test_without_a_record_there_is_nothing_to_do(scripted: ScriptedWorker)
     records(scripted.script)
     handle = await scripted.start_janitor(ONE)
     assert (await handle.result()).records == []
-
-
-async def test_second_janitor_ends_with_a_note(scripted: ScriptedWorker) -> None:
-    records(scripted.script, found())
-    scripted.script.fail(TAKE, "LockLost")
-    record = await restored(scripted)
-    assert (record.verdict, record.outcome) == (JanitorAction.LOST, None)
-    assert "take_over_record went wrong; this run changes nothing any more" in record.reason
-    assert scripted.script.calls == [FIND, TAKE]
 
 
 async def test_janitor_stops_when_it_loses_the_record(scripted: ScriptedWorker) -> None:

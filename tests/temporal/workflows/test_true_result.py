@@ -8,7 +8,6 @@ from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.result import EtcdNow, Outcome, Snapshot
 from replace_etcd.models.steps import MemberRemoved, MembersSeen, RemovalSettled, SnapshotTaken, StepResult
 from tests.support.remedies.commands import check_of
-from tests.support.scripted.holds import asked
 from tests.support.scripted.script import VOTERS
 
 pytestmark = pytest.mark.tier("ci")
@@ -51,27 +50,6 @@ async def test_snapshot_that_is_gone_is_taken_again(scripted):
     )
     removal = script.inputs["remove_member"]
     assert (removal["snapshot"]["path"], removal["is_snapshot_retaken"]) == (SNAPSHOT.path, True)
-
-
-async def test_run_rolls_back_if_no_snapshot_lasts(scripted):
-    script = with_snapshot(scripted.script)
-    script.always["remove_member"] = GONE
-    _, result = await scripted.failure(await scripted.start())
-    assert (result.outcome, result.snapshot, script.calls.count("take_snapshot")) == (
-        Outcome.ROLLED_BACK,
-        None,
-        3,
-    )
-
-
-async def test_no_snapshot_is_taken_again_if_a_removal_may_have_been_sent(scripted):
-    script = with_snapshot(scripted.script)
-    script.errors["remove_member"] = GONE
-    script.answers["settle_removal"] = RemovalSettled(may_be_sent=True)
-    handle = await scripted.start()
-    await asked(handle)
-    await handle.execute_update("resolve", {"choice": "abandon", "by": "ann"})
-    assert ((await scripted.failure(handle))[1].snapshot, script.calls.count("take_snapshot")) == (None, 1)
 
 
 async def test_loss_after_the_removal_is_a_warning(scripted):

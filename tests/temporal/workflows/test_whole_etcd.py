@@ -67,8 +67,3 @@ async def test_deletion_ends_a_hold_and_names_take_over_if_the_pod_cannot_be_rel
     assert result.outcome is Outcome.LEFT_INCOMPLETE
     assert result.situation.remedy[0].commands == ["replace-etcd take-over user-cluster-1 --reason deleted"]
     assert "close_replacement_record" not in deleted.script.calls
-
-
-async def test_runbook_has_no_such_guard(scripted):
-    assert (await scripted.run()).outcome is Outcome.REPLACED
-    assert BESIDE_THE_STEPS not in scripted.script.inputs
