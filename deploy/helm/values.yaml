@@ -30,10 +30,10 @@ drainNodes: true      # list and evict the pods of all namespaces
 newVolumes: true      # list and patch all PersistentVolumes, delete claims
 events: true          # create and list Events
 readTemplate: true    # read Services and ConfigMaps
-findNames: true       # list StatefulSets and PodDisruptionBudgets
+findNames: true       # list StatefulSets, PodDisruptionBudgets and NetworkPolicies
 patchServices: true   # patch Services
 copyConfigMaps: true  # update and delete the worker's copy of etcd's ConfigMap
-# With null, these are granted for `namespaces`, but not for `userClusters`, which did not have them in release 0.2.0.
+# With null, these are granted for `namespaces`, but not for `userClusters`.
 readLogs: null        # read pod logs
 patchPods: null       # patch pods
 createClaims: null    # create claims

@@ -290,7 +290,7 @@ def import_(
     *,
     files: Annotated[list[Path], typer.Argument(metavar="FILE...", help="History files, in JSON.")],
 ) -> int:
-    """Import runs that predate the audit, from histories that were exported from Temporal.
+    """Import runs that the audit lacks, from histories that were exported from Temporal.
 
     Each file holds one history, as printed by `temporal workflow show -o json`.
     A run that is already in the audit is not changed, but a terminated run gets its missing steps.
