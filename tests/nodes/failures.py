@@ -297,7 +297,7 @@ ON_A_NEW_CLUSTER = [
         "forced-a-new-cluster",
         forced_a_new_cluster,
         "refused",
-        ("has no voting member in", "restore nothing"),
+        ("has no voting member in", f"Do not delete {FAILED}", "recover with --from-snapshot"),
         writes=False,
         also_failed=OTHERS,
     ),

@@ -112,13 +112,14 @@ async def delete_limit_range(product):
 async def everything_is_tight(product):
     """Four obstacles for the utility Pod and the snapshot, none of which may stop the replacement.
 
-    Other files fill the damaged member's volume. The namespace enforces `restricted`. etcd's three pods use all the
-    requests, and most of the limits, that a quota allows. Nothing listens at a member's first client URL.
+    Unfinished snapshots fill the damaged member's volume. The namespace enforces `restricted`. etcd's three pods use
+    all the requests, and most of the limits, that a quota allows. Nothing listens at a member's first client URL.
     """
     members = json.loads(await product.backend.etcdctl("member", "list", "-w", "json"))["members"]
     assert [member["clientURLs"][0].rpartition(":")[2] for member in members] == ["2369"] * 3
     await product.lab.destroy(FAILED, "corrupt-wal")
     await restart_on(product, "true", is_full=True)
+    await product.backend.on_volume("mv backup-1.db member/snap/tmp1; mv backup-2.db member/snap/tmp2")
     hard = "requests.cpu=900m,requests.memory=768Mi,limits.cpu=3500m,limits.memory=3500Mi"
     await product.backend.kubectl("create", "quota", "compute", f"--hard={hard}")
     await until_plain_pods_are_refused(product, "must specify")
@@ -139,8 +140,14 @@ def strict(name, produce, verdict, *says, repair=None):
 MUTABLE = on_volume("chattr -i backup.db; rm backup.db")
 SITUATIONS = [
     strict("limit-range", limit_range, "planned", repair=delete_limit_range),
-    strict("not-writable", directory_of_root, "refused", "dumps/core", repair=on_volume("rm -r dumps")),
-    strict("everything-is-tight", everything_is_tight, "replaced", "backup-1.db ("),
+    strict(
+        "not-writable",
+        directory_of_root,
+        "refused",
+        "dumps': Permission denied",
+        repair=on_volume("rm -r dumps"),
+    ),
+    strict("everything-is-tight", everything_is_tight, "replaced"),
     as_root(
         "read-only",
         read_only,
