@@ -25,7 +25,7 @@ async def assert_cured(product, drawn, folder, add_to_summary):
     assert not failed, "\n\n".join(failed)
 
 
-@pytest.mark.tier("all")
+@pytest.mark.tier("ci")
 async def test_one_seed_is_cured(product, tmp_path, add_to_summary):
     await assert_cured(product, {SEED: draw(SEED, list(releases()))}, tmp_path, add_to_summary)
 
