@@ -119,7 +119,7 @@ async def everything_is_tight(product):
     assert [member["clientURLs"][0].rpartition(":")[2] for member in members] == ["2369"] * 3
     await product.lab.destroy(FAILED, "corrupt-wal")
     await restart_on(product, "true", is_full=True)
-    await product.backend.on_volume("mv backup-1.db member/snap/tmp1; mv backup-2.db member/snap/tmp2")
+    await product.backend.on_volume("mv backup-1.db member/snap/tmp12345; rm backup-2.db")
     hard = "requests.cpu=900m,requests.memory=768Mi,limits.cpu=3500m,limits.memory=3500Mi"
     await product.backend.kubectl("create", "quota", "compute", f"--hard={hard}")
     await until_plain_pods_are_refused(product, "must specify")
