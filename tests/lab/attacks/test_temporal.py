@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 from temporalio.service import RPCError
 
-from replace_etcd.kubernetes.cluster import POD
+from replace_etcd.kubernetes.cluster import JOB, POD
 from replace_etcd.models.result import Outcome, ReplacementResult
 from tests.lab.attacks.labs import simulated
 from tests.support.clients.binaries import beside_python
@@ -81,7 +81,14 @@ async def test_approval_covers_the_effects_of_its_plan(tmp_path: Path) -> None:
 
         handle = await _waits_for_approval(product)
         pod = await product.cluster.get(POD, FAILED, NAMESPACE)
-        owner = {"apiVersion": "batch/v1", "kind": "Job", "name": "import", "uid": "1", "controller": True}
+        job = await product.cluster.create(JOB, {"metadata": {"name": "import"}}, NAMESPACE)
+        owner = {
+            "apiVersion": "batch/v1",
+            "kind": "Job",
+            "name": "import",
+            "uid": job.uid,
+            "controller": True,
+        }
         newcomer = {"metadata": {"name": "import", "ownerReferences": [owner]}}
         await product.cluster.create(POD, newcomer | {"spec": pod_spec(nodeName=pod.node_name)}, NAMESPACE)
         result = await _approved_is_refused(product, handle, f"would now also evict pod {NAMESPACE}/import")
