@@ -118,7 +118,9 @@ async def update_peer_url_by_hand(product, directory):
     assert refusal.name == "peer URL"
     kubeconfig = product.lab.kubeconfig
     etcd = await diagnosed_when(kubeconfig, NAMESPACE, advises("a peer URL that other pods reach"))
-    await paste(etcd["next"]["commands"], kubeconfig, directory)
+    update, diagnose = etcd["next"]["commands"]
+    assert " diagnose " in diagnose
+    await paste([update], kubeconfig, directory)
 
 
 async def restart_empty(product, pods, arguments, changed):
