@@ -151,7 +151,8 @@ async def test_without_a_shell_diagnose_names_the_first_and_the_newest_history(t
             await product.lab.destroy(failed, "corrupt-wal")
             results.append(await product.result(await product.start(source=source)))
             assert results[-1].outcome == "replaced", results[-1].reason
-        etcd = await when(product, is_healthy)
+        # Kamaji's own certificate gets no hash, so that etcd is not known to be healthy.
+        etcd = await when(product, lambda etcd: not etcd["diagnosis"])
         first = f".replace-etcd-old-{results[0].old_member_id}-history"
         assert [directory["path"] for directory in etcd["kept"]] == [first, LAST_HISTORY]
         assert list(etcd["kept_not_listed"]) == [failed]

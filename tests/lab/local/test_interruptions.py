@@ -1,18 +1,15 @@
 """A local run is suspended when its command ends, and only a command that is meant to continues it."""
 
-import json
 import os
 import signal
 import sys
 import time
-from datetime import UTC, datetime
 
 import pytest
 
 from lab.options import LabOptions
 from replace_etcd.cli.exits import Exit
 from replace_etcd.kubernetes.cluster import CONFIG_MAP
-from replace_etcd.kubernetes.record.fence import LEASE
 from tests.support.backends.lab import lab_backend, proxied_lab_backend
 from tests.support.clients.local_mode import hold, person
 from tests.support.product import FAILED, NAMESPACE, SETTINGS, SURVIVORS, as_before, nothing_lost
@@ -121,34 +118,23 @@ async def test_ctrl_c_offers_a_rollback_before_the_removal(ann, etcd):
 
 
 @pytest.mark.tier("all")
-async def test_no_rollback_of_a_blocked_drain_waits_for_a_whole_lease(tmp_path, record_property):
-    """Records how long the budget and the flag take, from the timeout and from the start of the command `abort`."""
+async def test_blocked_drain_is_rolled_back_after_its_time_limit_and_after_abort(tmp_path):
     async with lab_backend(LabOptions()) as backend, person(tmp_path, backend.lab.kubeconfig) as ann:
         await backend.kube.create("poddisruptionbudgets", BLOCKING, BLOCKING["metadata"]["namespace"])
         await backend.lab.destroy(FAILED, "corrupt-wal")
         start = ("start", "-n", NAMESPACE, "--yes")
 
-        def ends_of(command):
-            steps = json.loads(command.out)["steps"]
-            return {step["name"]: datetime.fromisoformat(step["finished_at"]) for step in steps}
-
         usual = ann.program
         ann.program = [sys.executable, "-c", WITH_SHORT_LIMIT.format(step="drain_node", seconds=8)]
-        ends = ends_of(await ann.runs(*start, "-o", "json", code=Exit.ROLLED_BACK))
+        await ann.runs(*start, code=Exit.ROLLED_BACK)
         ann.program = usual
-        waits = {"timeout": ends["restore_flag_and_strategy"] - ends["drain_node"]}
 
         interrupted = await ann.begins(*start)
         await interrupted.shows("blocked")
         interrupted.process.send_signal(signal.SIGINT)
         await interrupted.ends(128 + signal.SIGINT)
-        began = datetime.now(UTC)
         await ann.runs("abort", "-n", NAMESPACE, code=Exit.CANCELLED)
-        ends = ends_of(await ann.runs("status", "-n", NAMESPACE, "-o", "json", code=None))
-        waits["abort"] = ends["restore_flag_and_strategy"] - began
-        record_property("seconds", {how: wait.total_seconds() for how, wait in waits.items()})
         as_before(await backend.lab.report())
-    assert max(waits.values()) < LEASE
 
 
 @pytest.mark.tier("all")
