@@ -360,7 +360,9 @@ def test_the_commands_install_a_worker_that_keeps_an_audit_and_snapshots(cluster
 def test_the_commands_for_gke_on_prem_and_for_a_process(cluster: AdminShell) -> None:
     (with_helm,) = commands_of("Helm for GKE on-prem")
     (beside_kustomize,) = commands_of("Kustomize for GKE on-prem")
-    cluster.run("kubectl create namespace replace-etcd; cat >mtls.yaml", commands_of("Helm with mTLS")[1])
+    secret_and_claim, _ = commands_of("Helm with an audit and snapshots")
+    cluster.run(f"WORKER_PASSWORD=unguessable\n{secret_and_claim}")
+    cluster.run("cat >mtls.yaml", commands_of("Helm with mTLS")[1])
     with pytest.raises(AssertionError, match="move it from userClusters to namespaces"):
         cluster.run(with_helm.replace(USER_CLUSTERS[0], OTHER_PRODUCT))
     cluster.run(with_helm)
