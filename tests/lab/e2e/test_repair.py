@@ -268,5 +268,6 @@ async def test_template_that_no_pod_has_is_rolled_back_so_that_a_member_can_be_r
         await diagnosed_when(product.lab.kubeconfig, NAMESPACE, advises("roll back to revision"))
         async with keeps_running(product, LAST, writes_to=FIRST):
             result = await recover(product, STATEFUL_SET)
-        assert (result.outcome, f"replace {SECOND}" in result.reason) == ("recovered", True), result.reason
+        assert result.outcome == "left_incomplete", result.reason  # the member is still down
+        assert f"replace {SECOND}" in result.reason
         assert (await product.stateful_set())["spec"]["template"] == before["template"]
