@@ -215,7 +215,7 @@ class RecoveryPasswordPlanActivities(_PasswordActivities):
                 # Called only for its error: a maintenance Pod has to mount the member's peer certificates.
                 peer_volumes(objects, target.member(pod))
         except NotFound as error:
-            return Checked(target, [refuse_maintenance(target, change.rejected_by[0], str(error))])
+            return Checked(target, [refuse_maintenance(change, str(error))])
         target = changed(target, password_change=change, stop_suffix=stopping.stop_suffix, clients=[])
         return Checked(target, [*check_change(target, logins), *await check_successors(self._tools, target)])
 

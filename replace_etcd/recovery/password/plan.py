@@ -28,7 +28,6 @@ from replace_etcd.kubernetes.objects import Container
 from replace_etcd.kubernetes.shapes.credentials import may_have_password, password_source
 from replace_etcd.kubernetes.shapes.etcdctl_access import credentials_of
 from replace_etcd.models import changed
-from replace_etcd.models.commands import ours
 from replace_etcd.models.etcd_diagnosis import Cure, EtcdDiagnosis, RootCause
 from replace_etcd.models.plan import Check, Checked
 from replace_etcd.models.recovery import Action, PasswordChange, RecoveryRequest, RecoveryTarget
@@ -147,19 +146,14 @@ def refuse_password(change: PasswordChange, objection: PasswordObjection) -> Che
     return Check.refuse(CHECK, f"etcd rejects the login, but {change.source} {objection.value}", remedy)
 
 
-def refuse_maintenance(target: RecoveryTarget, pod: str, why: str) -> Check:
-    """Refuse because no member can run in a maintenance Pod, so that only a restore can set the password."""
-    evidence = f"only a restore can set the password, because no member can run in a Pod of ours: {why}"
-    return Check.refuse(CHECK, evidence, remedy_to_restore_with_password(target, pod))
-
-
-def remedy_to_restore_with_password(target: RecoveryTarget, pod: str) -> Remedy:
-    """Return the advice to restore the pod's data, because a restore sets the password on its copy of the data."""
-    return Remedy.of(
-        "restore the members' own data",
-        ours("recover", user_cluster=target.user_cluster, stateful_set=target.stateful_set, source=pod),
-        why="a restore keeps every key, but changes the cluster's ID and the revisions",
+def refuse_maintenance(change: PasswordChange, why: str) -> Check:
+    """Refuse because no member can run in a maintenance Pod."""
+    evidence = f"the password cannot be set, because no member can run in a Pod of ours: {why}"
+    remedy = Remedy.of(
+        f"put root's earlier password back into {change.source}",
+        why="a restore is refused too, while the members may be serving",
     )
+    return Check.refuse(CHECK, evidence, remedy.then_start_again())
 
 
 def check_change(target: RecoveryTarget, logins: Logins) -> list[Check]:

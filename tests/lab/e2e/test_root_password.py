@@ -246,8 +246,7 @@ async def test_with_a_lost_quorum_the_restore_sets_the_password(tmp_path):
 
 
 @pytest.mark.tier("all")
-@carries_out("recovery.password.plan.remedy_to_restore_with_password")
-async def test_if_no_other_pod_can_have_the_peer_certificates_the_plan_offers_a_restore(tmp_path):
+async def test_if_no_other_pod_can_have_the_peer_certificates_the_earlier_password_cures(tmp_path):
     peer = "/opt/bitnami/etcd/certs/peer"
     mounts = [{"name": "etcd-peer-certs", "mountPath": "/from"}, {"name": "copied", "mountPath": peer}]
     copy = {"name": "copy", "image": "copy", "command": ["sh", "-c", f"cp /from/* {peer}"]}
@@ -258,10 +257,14 @@ async def test_if_no_other_pod_can_have_the_peer_certificates_the_plan_offers_a_
             added("/spec/template/spec/initContainers", [copy | {"volumeMounts": mounts}]),
             added(f"{ETCD}/volumeMounts/2/name", "copied"),
         )
+        earlier = (await product.kube.get("secrets", NAME, NAMESPACE))["data"][KEY]
         await chart.lose_password()
         refusal = check_of((await recover(product, NAME)).plan, CHECK)
-        assert "only a restore can set the password" in refusal.evidence
-        await run_printed(product, refusal.commands[0])
+        assert "no member can run in a Pod of ours" in refusal.evidence
+        assert f"earlier password back into Secret {NAME}" in refusal.remedy
+        await chart.change_secret(base64.b64decode(earlier).decode())
+        result = await recover(product, NAME)
+        assert result.outcome == "recovered", result.reason
         await until(chart.all_serve, within=WITHIN)
         assert (await chart.accepts(chart.password), (await chart.content())["keys"]) == (
             True,

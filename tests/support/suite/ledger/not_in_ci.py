@@ -26,7 +26,6 @@ OWN_COMMANDS = {
     "diagnosis.unfinished_recovery.how_to_continue",
     "recovery.restore.plan.remedy_to_choose",
     "recovery.restore.plan.remedy_for_kept_data",
-    "recovery.password.plan.remedy_to_restore_with_password",
     "recovery.target.refuse_rights",
     "runs.approval.not_approved",
 }
