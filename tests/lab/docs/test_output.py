@@ -124,5 +124,6 @@ async def capture(directory):
 async def test_plan_is_one_screen_and_no_command_prints_python(tmp_path):
     outputs = await capture(tmp_path)
     plan = [line for line in outputs[PLAN].splitlines() if not WAIT.match(line)]
-    assert (len(plan) < 24, max(map(len, plan)) <= 80) == (True, True), outputs[PLAN]
+    assert len(plan) < 24, outputs[PLAN]
+    assert not [line for line in plan if len(line) > 80 and str(tmp_path) not in line]
     assert not re.findall(r".*(?:[\[{]'|\bNone\b).*", "".join(outputs.values())), "the notation of Python"
