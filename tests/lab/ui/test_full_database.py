@@ -67,7 +67,7 @@ async def shows(page, words, picture):
 
 async def start_from_alert(page, incident, folder):
     await follow(page, f"{incident.api}/", incident.secrets["ann"])
-    await shows(page, "Ready, not examined: 1 of 1", folder / "1-before")
+    await shows(page, "etcd refuses writes", folder / "1-before")
 
     await incident.fire(NAMESPACE, "etcd cluster database is running full.", **ALERT)
     notice = Notice.model_validate(await incident.notice("refused"))
