@@ -17,6 +17,6 @@ async def test_a_run_that_ends_with_the_removal_leaves_the_alarm_to_the_next_one
         rows = await matrix.rows((Way.FORWARD, Way.ALARMED))
         removal = next(row for row in rows if row.activity == "remove_member")
         verdict = await matrix.run_scenario(Scenario(Way.ALARMED, (Cell(removal, Fault.JANITOR),)))
-    assert (verdict.outcome, verdict.wrong) == ("replaced", [])
+    assert (verdict.outcome, verdict.wrong) == ("replaced", []), verdict.reason
     assert verdict.reached
     assert "disarm_alarm_of_removed_member" in {call.activity for call in verdict.calls}

@@ -77,7 +77,8 @@ async def start_from_alert(page, incident, folder):
     assert (text.count("Next:"), "failed replica" in text) == (1, False), text
     await page.reload()
     await shows(page, "Not healthy: 1 of 1", folder / "2-first-page")
-    await expect(page.locator("#recent .badge")).to_have_text(["needed a repair"])
+    await page.get_by_role("link", name=f"{NAMESPACE}/kube-etcd").click()  # its runs, with the alert's plan
+    await expect(page.locator(".rows .badge")).to_have_text(["needed a repair"])
 
     await page.goto(notice.link)
     await has_state(page, "needs a repair")
@@ -109,4 +110,4 @@ async def read_result(page, incident, folder):
     await shows(page, ALERT["alertname"], folder / "6-audit")
     await page.get_by_role("link", name="Now", exact=True).click()
     await shows(page, "Nothing waits for a person", folder / "7-after")
-    await expect(page.locator("#health")).to_contain_text("Serving, data not compared: 1 of 1")
+    await expect(page.locator("#health")).to_contain_text("Healthy: 1 of 1")
