@@ -2,6 +2,7 @@
 
 import hashlib
 import json
+from dataclasses import replace
 
 import yaml
 
@@ -231,11 +232,12 @@ def certificate_options(folder):
 
 
 def taken_away(installation, found):
-    """What the chart has rendered, and the StatefulSet lacks. A cure may change a field, and add others."""
-    (rendered,), (container,) = (
-        _pod(installation)["containers"],
-        found["spec"]["template"]["spec"]["containers"],
-    )
+    """What the chart has rendered, and the StatefulSet lacks. A cure may change a field, and add others.
+
+    The hasty probe is itself the incident, so a rollback to a template without a liveness probe takes nothing away.
+    """
+    (rendered,) = _pod(replace(installation, has_hasty_probe=False))["containers"]
+    (container,) = found["spec"]["template"]["spec"]["containers"]
     lacking = [name for name in rendered if name not in container]
     lacking += [
         variable["name"]
