@@ -43,7 +43,7 @@ def remedy_to_set_password(observed: Observation) -> Remedy:
             why="no known variable of the pods has the password",
         ).then("set root's password from that Secret", command)
     source = password_source(observed.stateful_set.template, observed.container)
-    why = "the old password is not needed, and nothing is restored"
+    why = "nothing is restored, and the old password is usually not needed"
     return Remedy.of(f"set root's password from {source}", command, why=why)
 
 

@@ -9,14 +9,15 @@ from collections import defaultdict
 from collections.abc import Mapping
 from functools import partial
 
+from replace_etcd.diagnosis.advice.new_pod import why_not_renewed
 from replace_etcd.diagnosis.evidence.pod import Finding, seconds_running
 from replace_etcd.diagnosis.incident import ObservedIncident
 from replace_etcd.diagnosis.observation.value import CertificateFile, MemberEvidence, Observation
 from replace_etcd.etcd.etcdctl import NOBODY
 from replace_etcd.kubernetes.kubectl_commands import kubectl
 from replace_etcd.kubernetes.shapes.container_options import etcd_options
-from replace_etcd.kubernetes.shapes.credentials import secret_key_of
-from replace_etcd.kubernetes.shapes.pod_template import expand
+from replace_etcd.kubernetes.shapes.credentials import SecretKey, secret_key_of
+from replace_etcd.kubernetes.shapes.pod_template import expand, mount_of_file
 from replace_etcd.models.commands import ShellLine
 from replace_etcd.models.etcd_diagnosis import Cause
 from replace_etcd.models.in_words import enumerated
@@ -29,7 +30,8 @@ REREAD = (
     "the kubelet updates the files within about two minutes, and etcd reads them for each connection, so restart"
     " nothing"
 )
-NOT_REREAD = "a running etcd sees neither a new certificate authority nor a file that is mounted by subPath"
+AUTHORITY_NOT_REREAD = "a running etcd does not see a new certificate authority"
+NOT_UPDATED = "only a new pod gets a new file that is mounted by subPath or subPathExpr"
 
 
 def says_expired(text: str) -> bool:
@@ -89,37 +91,51 @@ def _complaint(member: MemberEvidence, finding: Finding) -> str:
 
 
 def remedy_to_renew(observed: Observation, expired: list[CertificateFile]) -> Remedy:
-    """Return how to renew the files. The commands change no Secret unless all its files exist, and show no key."""
-    template = observed.stateful_set.template
+    """Return how to renew the files, and how the members get the new files."""
+    template, container = observed.stateful_set.template, observed.container
     paths = dict.fromkeys(path for file in expired for path in _with_key(observed, file))
-    sources = [secret_key_of(template, observed.container, path) for path in paths]
-    has_sub_path = any(source and source.by_sub_path for source in sources)
-    needs_restart = any(file.is_authority for file in expired) or has_sub_path
-    if not all(sources):
-        return Remedy.of(
-            f"renew {', '.join(paths)}", why="the pod template names no key of a Secret for each"
-        )
+    sources = [source for path in paths if (source := secret_key_of(template, container, path))]
+    if is_in_secrets := len(sources) == len(paths):
+        remedy = _remedy_to_store(observed.namespace, sources)
+    else:
+        why = "the pod template does not show from which key of a Secret each file comes"
+        remedy = Remedy.of(f"renew {', '.join(paths)} at their source", why=why)
+    mounts = filter(None, (mount_of_file(container, path) for path in paths))
+    if any(mount.sub_path or mount.sub_path_expression for mount in mounts):
+        return _then_new_pods(remedy, observed, sorted({file.pod for file in expired}))
+    if any(file.is_authority for file in expired):
+        return remedy.because(AUTHORITY_NOT_REREAD).then("diagnose again")
+    return remedy.because(REREAD) if is_in_secrets else remedy
+
+
+def _remedy_to_store(namespace: str, sources: list[SecretKey]) -> Remedy:
+    """Return how to store new files. The commands change no Secret unless all its files exist, and show no key."""
     keys: dict[str, list[str]] = defaultdict(list)
-    for source in filter(None, sources):
+    for source in dict.fromkeys(sources):
         keys[source.secret].append(source.key)
     commands = []
     wanted = []
     for secret, names in keys.items():
-        wanted += [shlex.quote(f"{secret}/{name}") for name in dict.fromkeys(names)]
-        files = [f"--from-file={name}={secret}/{name}" for name in dict.fromkeys(names)]
-        data = kubectl(observed.namespace, "create", "secret", "generic", secret, *files, "--dry-run=client")
-        patch = kubectl(
-            observed.namespace, "patch", "secret", secret, "--type=merge", "--patch-file=/dev/stdin"
-        )
+        wanted += [shlex.quote(f"{secret}/{name}") for name in names]
+        files = [f"--from-file={name}={secret}/{name}" for name in names]
+        data = kubectl(namespace, "create", "secret", "generic", secret, *files, "--dry-run=client")
+        patch = kubectl(namespace, "patch", "secret", secret, "--type=merge", "--patch-file=/dev/stdin")
         commands.append(ShellLine(parts=[data, " -o json | ", patch]))
-    remedy = (
+    return (
         Remedy.of("issue the certificates again, for the same names and by the same authority")
-        .because(NOT_REREAD if needs_restart else REREAD)
         .then(f"save them as {', '.join(wanted)}")
         .then("store them", *commands)
         .otherwise("if a controller issues these certificates, have that controller renew them instead")
     )
-    return remedy.then("diagnose again") if needs_restart else remedy
+
+
+def _then_new_pods(remedy: Remedy, observed: Observation, pods: list[str]) -> Remedy:
+    """End the remedy with the deletion of the pods, unless a deletion could do harm."""
+    for member in map(observed.member, pods):
+        if member.pod and (why := why_not_renewed(member, member.pod, observed)):
+            return remedy.because(NOT_UPDATED, f"do not delete {member.name}, because {why}")
+    deletion = f"delete {enumerated(pods)}{', one pod at a time' if len(pods) > 1 else ''}"
+    return remedy.because(NOT_UPDATED).then(deletion).then("diagnose again")
 
 
 def _with_key(observed: Observation, file: CertificateFile) -> list[str]:

@@ -74,8 +74,6 @@ class SecretKey(NamedTuple):
 
     secret: str
     key: str
-    by_sub_path: bool
-    """The kubelet never updates a file that is mounted by `subPath`."""
 
 
 def secret_key_of(template: PodTemplate, container: Container, file: str) -> SecretKey | None:
@@ -94,7 +92,7 @@ def secret_key_of(template: PodTemplate, container: Container, file: str) -> Sec
     if len(candidates) != 1:
         return None
     secret, key = candidates[0]
-    return SecretKey(secret.name, key, bool(mount.sub_path))
+    return SecretKey(secret.name, key)
 
 
 def login_variables(container: Container) -> list[EnvVar]:

@@ -10,6 +10,7 @@ from replace_etcd.diagnosis.observation.value import (
     MemberEvidence,
     Observation,
 )
+from replace_etcd.diagnosis.repair.expiry import remedy_to_renew
 from replace_etcd.etcd.etcdctl import Alarm, CommandOutcome
 from replace_etcd.kubernetes.objects import Container, PodTemplate
 from replace_etcd.kubernetes.shapes.credentials import secret_key_of
@@ -28,7 +29,7 @@ from tests.unit.diagnosis.examples import (
     running,
     silent,
 )
-from tests.unit.diagnosis.installed import Installed, serves
+from tests.unit.diagnosis.installed import CONTAINER, HOOK, Installed, serves, waits
 
 FULL = MajorityView(alarms=[Alarm(member_id="a0", alarm="NOSPACE")])
 
@@ -93,8 +94,8 @@ def test_a_status_shows_a_full_database_if_the_alarms_may_not_be_listed():
 @pytest.mark.parametrize(
     ("volume", "mount", "found"),
     [
-        ({"secret": {"secretName": "s"}}, {}, ("s", "a.crt", False)),
-        ({"secret": {"secretName": "s"}}, {"mountPath": "/tls/a.crt", "subPath": "b"}, ("s", "b", True)),
+        ({"secret": {"secretName": "s"}}, {}, ("s", "a.crt")),
+        ({"secret": {"secretName": "s"}}, {"mountPath": "/tls/a.crt", "subPath": "b"}, ("s", "b")),
         ({"secret": {"secretName": "s"}}, {"mountPath": "/tls/a.crt", "subPathExpr": "$(POD).crt"}, None),
         (
             {
@@ -106,7 +107,7 @@ def test_a_status_shows_a_full_database_if_the_alarms_may_not_be_listed():
                 }
             },
             {},
-            ("s", "b", False),
+            ("s", "b"),
         ),
         ({"projected": {"sources": [{"secret": {"name": "t"}}, {"secret": {"name": "s"}}]}}, {}, None),
         ({"hostPath": {"path": "/"}}, {}, None),
@@ -116,3 +117,18 @@ def test_the_secret_of_a_file(volume, mount, found):
     container = {"volumeMounts": [{"name": "v", "mountPath": "/tls", **mount}]}
     template = PodTemplate({"spec": {"volumes": [{"name": "v", **volume}]}})
     assert secret_key_of(template, Container(container), "/tls/a.crt") == found
+
+
+@pytest.mark.parametrize("field", ["subPath", "subPathExpr"])
+@pytest.mark.parametrize(("hook", "deletes"), [({}, True), (HOOK, False)])
+def test_certificate_on_a_sub_path_needs_a_new_pod_unless_its_deletion_could_do_harm(field, hook, deletes):
+    mount = {"name": "tls", "mountPath": "/tls.crt", field: "a.crt"}
+    installed = Installed(volumeMounts=[*CONTAINER["volumeMounts"], mount], **hook)
+    installed.spec["volumes"] = [{"name": "tls", "secret": {"secretName": "s"}}]
+    expired = [
+        CertificateFile(f"etcd-{n}", "/tls.crt", Certificate(subject="etcd", not_after=NOW)) for n in (0, 2)
+    ]
+    advice = str(remedy_to_renew(installed.observation(*[waits("")] * 3), expired))
+    assert "only a new pod gets a new file" in advice.lower()
+    assert ("then delete etcd-0 and etcd-2, one pod at a time" in advice) is deletes
+    assert ("Do not delete etcd-0, because its preStop hook" in advice) is not deletes
