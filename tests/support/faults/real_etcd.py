@@ -32,6 +32,7 @@ from tests.support.faults.user_cluster import FAILED, flag_in
 WHOLE_WITHIN = 60.0
 POLL = 0.2
 ANSWER_WITHIN = 3.0
+NO_WAL = b"no WAL" * 1000
 KEYS, KEYS_END = "key-", "key."
 SILENT = (OSError, aiohttp.ClientError, TimeoutError)
 """The errors that mean that a member did not respond."""
@@ -105,8 +106,13 @@ class RealCluster(Cluster):
         await self._ask(REPLICAS[0], "maintenance/alarm", wanted)
 
     def start(self, running: Running) -> None:
-        """Start a member with the `--initial-cluster-state` of its pod."""
-        if self.never_rejoins and running.name == FAILED:
+        """Start a member with the `--initial-cluster-state` of its pod.
+
+        A damaged member stays down, because its pod would count as Ready for the moment that etcd needs to crash.
+        """
+        logs = self.disks.path(running.name).glob("member/wal/*.wal")
+        is_damaged = any(log.stat().st_size == len(NO_WAL) for log in logs)
+        if is_damaged or (self.never_rejoins and running.name == FAILED):
             return
         for reserved in self._reserved[running.name]:
             reserved.close()
@@ -133,7 +139,7 @@ class RealCluster(Cluster):
     def damage(self, name: str) -> None:
         """Overwrite the member's newest WAL file."""
         newest = max(self.disks.path(name).glob("member/wal/*.wal"))
-        newest.write_bytes(b"no WAL" * 1000)
+        newest.write_bytes(NO_WAL)
 
     async def ctl(self, name: str, arguments: Sequence[str]) -> Answer:
         """Run the real `etcdctl` as if in the pod; endpoints are mapped by host name."""
