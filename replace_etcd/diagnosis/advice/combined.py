@@ -19,8 +19,8 @@ from replace_etcd.diagnosis.evidence.pod_deletion import why_not_deleted
 from replace_etcd.diagnosis.incident import ObservedIncident
 from replace_etcd.diagnosis.observation.value import MemberEvidence, Observation
 from replace_etcd.diagnosis.repair.alarms import Statuses, remedy_without_run
+from replace_etcd.diagnosis.repair.authority import repair_of_authority
 from replace_etcd.diagnosis.repair.decision import repair_of, templates_of, why_not_repaired
-from replace_etcd.diagnosis.repair.expiry import repair_of_authority
 from replace_etcd.diagnosis.repair.never_formed import change_to_form
 from replace_etcd.kubernetes import kubectl_commands as kubectl
 from replace_etcd.kubernetes.edits.field_owners import healers_of

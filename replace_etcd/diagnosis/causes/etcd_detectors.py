@@ -17,6 +17,7 @@ from replace_etcd.diagnosis.advice.combined import (
     remedy_to_start,
     repair_or,
 )
+from replace_etcd.diagnosis.advice.expiry import expired_certificates
 from replace_etcd.diagnosis.advice.outside_template import READ_THE_LOGS
 from replace_etcd.diagnosis.causes import peer_urls, scaled_up
 from replace_etcd.diagnosis.causes.etcd_entry import Explanation
@@ -39,8 +40,8 @@ from replace_etcd.diagnosis.incident import ObservedIncident
 from replace_etcd.diagnosis.observation.value import MemberEvidence, Observation
 from replace_etcd.diagnosis.repair import membership, service
 from replace_etcd.diagnosis.repair.alarms import Statuses, killed_for_alarm, remedy_to_end_corrupt_alarm
+from replace_etcd.diagnosis.repair.authority import repair_of_authority
 from replace_etcd.diagnosis.repair.decision import repair_of, templates_of
-from replace_etcd.diagnosis.repair.expiry import expired_certificates, repair_of_authority
 from replace_etcd.diagnosis.repair.never_formed import (
     IF_IT_HAD_DATA,
     change_to_form,

@@ -72,6 +72,7 @@ from replace_etcd.diagnosis.incident import ObservedIncident, RepairAndObstacle
 from replace_etcd.diagnosis.observation.value import MemberEvidence, Observation
 from replace_etcd.diagnosis.repair import service
 from replace_etcd.diagnosis.repair.alarms import killed_for_alarm, repair_of_space, works_in_pod
+from replace_etcd.diagnosis.repair.authority import repair_of_authority
 from replace_etcd.diagnosis.repair.defragmentation import (
     QUICKLY_FREED,
     bytes_to_copy,
@@ -81,7 +82,6 @@ from replace_etcd.diagnosis.repair.defragmentation import (
     is_only_cure,
     remedy_for_danger,
 )
-from replace_etcd.diagnosis.repair.expiry import repair_of_authority
 from replace_etcd.diagnosis.repair.membership import recovery_adds_members, repair_of_listener
 from replace_etcd.diagnosis.repair.never_formed import has_never_formed, repair_to_form
 from replace_etcd.etcd.quorum import quorum

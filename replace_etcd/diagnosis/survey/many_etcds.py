@@ -12,6 +12,7 @@ import asyncio
 from collections.abc import Container, Sequence
 from dataclasses import dataclass, replace
 
+from replace_etcd.diagnosis.advice.expiry import says_expired
 from replace_etcd.diagnosis.evidence.health import is_data_compared, why_unasked
 from replace_etcd.diagnosis.judge import diagnose
 from replace_etcd.diagnosis.next_action import assess
@@ -32,7 +33,6 @@ from replace_etcd.diagnosis.observation.value import (
     Unread,
 )
 from replace_etcd.diagnosis.observation.whole_etcd import with_times_of_sources
-from replace_etcd.diagnosis.repair.expiry import says_expired
 from replace_etcd.diagnosis.repair.never_formed import has_no_history
 from replace_etcd.diagnosis.survey.results import (
     as_diagnosed,

@@ -2,6 +2,7 @@
 
 import pytest
 
+from replace_etcd.diagnosis.advice.expiry import remedy_to_renew
 from replace_etcd.diagnosis.judge import diagnose
 from replace_etcd.diagnosis.observation.value import (
     CertificateFile,
@@ -10,7 +11,6 @@ from replace_etcd.diagnosis.observation.value import (
     MemberEvidence,
     Observation,
 )
-from replace_etcd.diagnosis.repair.expiry import remedy_to_renew
 from replace_etcd.etcd.etcdctl import Alarm, CommandOutcome
 from replace_etcd.kubernetes.objects import Container, PodTemplate
 from replace_etcd.kubernetes.shapes.credentials import secret_key_of

@@ -1,4 +1,4 @@
-"""Recognises certificates that have expired, and an authority that the running members do not know. Does no I/O.
+"""Recognises certificates that have expired, and advises their renewal. Does no I/O.
 
 Members with expired certificates reject each other and `etcdctl`, so they look failed, or like a lost quorum. Their
 data is intact.
@@ -6,11 +6,10 @@ data is intact.
 
 import shlex
 from collections import defaultdict
-from collections.abc import Mapping
 from functools import partial
 
 from replace_etcd.diagnosis.advice.new_pod import why_not_renewed
-from replace_etcd.diagnosis.evidence.pod import Finding, seconds_running
+from replace_etcd.diagnosis.evidence.pod import Finding
 from replace_etcd.diagnosis.incident import ObservedIncident
 from replace_etcd.diagnosis.observation.value import CertificateFile, MemberEvidence, Observation
 from replace_etcd.etcd.etcdctl import NOBODY
@@ -22,7 +21,6 @@ from replace_etcd.models.commands import ShellLine
 from replace_etcd.models.etcd_diagnosis import Cause
 from replace_etcd.models.in_words import enumerated
 from replace_etcd.models.remedy import Remedy
-from replace_etcd.models.repair import Repair
 from replace_etcd.runtime.certificates import time_left
 
 KEY_OPTIONS = {"cert-file": "key-file", "peer-cert-file": "peer-key-file"}
@@ -56,31 +54,6 @@ def expired_certificates(incident: ObservedIncident) -> tuple[str, Remedy] | Non
         return None
     remedy = Remedy.of("find the expired certificate in the Secrets that the pods mount, and renew it there")
     return f"A certificate has expired: {said}.", remedy.because(REREAD)
-
-
-def repair_of_authority(observed: Observation, findings: Mapping[str, Finding]) -> Repair | None:
-    """Return the restart, all at once, of the members that have started before the certificate authority changed.
-
-    etcd reads the authority only at its start. No restart can be rolled back, so `authority_since` is set only if the
-    files prove that the members will accept each other.
-    """
-    since = observed.certificates_in_pods.authority_since
-    if since is None or all(finding.cause is not Cause.CERTIFICATE for finding in findings.values()):
-        return None
-    age = (observed.now - since).total_seconds()
-    older = [
-        member.name
-        for member in observed.members
-        if member.is_running and seconds_running(member, observed.now) > age
-    ]
-    if not older:
-        return None
-    why = (
-        f"the certificate authority is new since {since:%Y-%m-%d %H:%M} UTC, and {enumerated(older)} still trust the"
-        " former authority"
-    )
-    remedy = Remedy.of(f"restart {enumerated(older)} together", why=why)
-    return Repair.of(remedy, failed=[*findings], restarted=older, together=True)
 
 
 def _complaint(member: MemberEvidence, finding: Finding) -> str:
