@@ -69,7 +69,7 @@ def remedy_to_renew(observed: Observation, expired: list[CertificateFile]) -> Re
     paths = dict.fromkeys(path for file in expired for path in _with_key(observed, file))
     sources = [source for path in paths if (source := secret_key_of(template, container, path))]
     if is_in_secrets := len(sources) == len(paths):
-        remedy = _remedy_to_store(observed.namespace, sources)
+        remedy = remedy_to_store(observed.namespace, sources)
     else:
         why = "the pod template does not show from which key of a Secret each file comes"
         remedy = Remedy.of(f"renew {', '.join(paths)} at their source", why=why)
@@ -81,7 +81,7 @@ def remedy_to_renew(observed: Observation, expired: list[CertificateFile]) -> Re
     return remedy.because(REREAD) if is_in_secrets else remedy
 
 
-def _remedy_to_store(namespace: str, sources: list[SecretKey]) -> Remedy:
+def remedy_to_store(namespace: str, sources: list[SecretKey]) -> Remedy:
     """Return how to store new files. The commands change no Secret unless all its files exist, and show no key."""
     keys: dict[str, list[str]] = defaultdict(list)
     for source in dict.fromkeys(sources):

@@ -211,7 +211,7 @@ class TestOnOneLab:
             await paste(etcd["next"]["commands"], kubeconfig, tmp_path)
             await diagnosed_when(kubeconfig, NAMESPACE, is_healthy)
 
-    @carries_out("diagnosis.advice.expiry.remedy_to_renew")
+    @carries_out("diagnosis.advice.expiry.remedy_to_store")
     async def test_expired_certificates(self, backend, tmp_path):
         """Simulated nodes update the files of a Secret only for a new pod, so the test deletes the pods."""
         own = OwnEtcd(backend, "expired", tmp_path)

@@ -103,6 +103,7 @@ def test_a_command_reports_its_wait_even_while_its_event_loop_is_blocked(monkeyp
         raise CliError("ended")
 
     monkeypatch.setattr(waiting, "SILENT_SECONDS", 0.01)
+    monkeypatch.setattr(waiting, "REPEAT_SECONDS", 0.01)
     monkeypatch.setattr(SilenceTimer, "write", noted)
     monkeypatch.setattr(diagnose, "survey_directly", blocked)
     ended = CliRunner().invoke(app, ["diagnose", "--json"])

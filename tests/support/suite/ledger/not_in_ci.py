@@ -35,7 +35,7 @@ BY_HAND = {
     "diagnosis.repair.alarms.remedy_without_run",
     "diagnosis.causes.etcd_detectors.unpublished_names",
     "diagnosis.repair.defragmentation.remedy_for_danger",
-    "diagnosis.advice.expiry.remedy_to_renew",
+    "diagnosis.advice.expiry.remedy_to_store",
     "diagnosis.repair.membership.remedy_to_be_reachable",
     "diagnosis.advice.combined.advise",
     "diagnosis.advice.outside_template.uncordon",
