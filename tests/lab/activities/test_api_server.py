@@ -20,6 +20,8 @@ from replace_etcd.models.errors import ClusterError, NotStarted, Unauthenticated
 from tests.support.kubernetes.busy_api_server import too_busy_for
 from tests.support.lab.scratch_namespace import ScratchNamespace
 
+pytestmark = pytest.mark.tier("ci")
+
 RBAC = "rbac.authorization.k8s.io"
 ONLY_REAL = pytest.mark.needs("kubernetes")
 

@@ -18,6 +18,8 @@ from tests.support.lab.control_plane import control_plane, pki
 from tests.support.network.addresses import refused_address
 from tests.support.suite.command_server import COMMAND, PYTHON, WORKER, program
 
+pytestmark = pytest.mark.tier("ci")
+
 __all__ = ["control_plane", "pki"]
 
 Line = dict[str, Any]

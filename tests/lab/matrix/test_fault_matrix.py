@@ -2,6 +2,8 @@
 
 from functools import cache
 
+import pytest
+
 from tests.lab.matrix.cells import (
     OF_EVERY_STEP,
     PHASES,
@@ -16,6 +18,8 @@ from tests.lab.matrix.cells import (
     pack,
     pairs,
 )
+
+pytestmark = pytest.mark.tier("ci")
 
 
 def row(place: int, way: Way = Way.FORWARD) -> Row:

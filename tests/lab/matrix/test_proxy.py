@@ -36,6 +36,8 @@ from tests.support.lab.control_plane import client, pki, run_control_plane, scra
 from tests.support.lab.node_agent import NodeAgent
 from tests.support.lab.scratch_namespace import ScratchNamespace
 
+pytestmark = pytest.mark.tier("ci")
+
 __all__ = ["client", "pki", "scratch"]
 
 WITHIN = 30.0

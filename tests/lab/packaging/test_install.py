@@ -27,6 +27,8 @@ from scripts.release.dist import build_packages
 from tests.support.clients.demo_report import holds
 from tests.support.waiting import until
 
+pytestmark = pytest.mark.tier("ci")
+
 ROOT = Path(__file__).parents[3]
 MOVED = ("activities", "worker.py", "workflows")
 SOURCES = (*MOVED, "replace_etcd", "lab", "scripts", "README.md", "pyproject.toml")
@@ -101,7 +103,7 @@ def team_wheel(folder: Path) -> Path:
 @pytest.mark.parametrize(
     ("order", "removed"),
     [
-        pytest.param(("team", "replace-etcd"), "replace-etcd", marks=pytest.mark.tier("ci")),
+        (("team", "replace-etcd"), "replace-etcd"),
         pytest.param(("team", "replace-etcd"), "team", marks=pytest.mark.tier("all")),
         pytest.param(("replace-etcd", "team"), "replace-etcd", marks=pytest.mark.tier("all")),
         pytest.param(("replace-etcd", "team"), "team", marks=pytest.mark.tier("all")),

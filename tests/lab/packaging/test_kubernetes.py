@@ -37,6 +37,8 @@ from tests.support.repository.documents import CODE_BLOCK, ROOT, page, rows, sec
 from tests.support.rights.rbac import rights_of
 from workflows.engine.activities import HEARTBEAT
 
+pytestmark = pytest.mark.tier("ci")
+
 Json = dict[str, Any]
 FOLDER = ROOT / "deploy" / "kubernetes"
 USER_CLUSTERS = ("user-cluster-1", "user-cluster-2")
@@ -278,7 +280,6 @@ def cluster(tmp_path: Path) -> Iterator[AdminShell]:
         yield shell
 
 
-@pytest.mark.tier("ci")
 @pytest.mark.timeout(600)
 @pytest.mark.needs("kubectl")
 def test_the_worker_kubeconfig_has_only_the_service_account_s_token(cluster: AdminShell) -> None:
@@ -291,7 +292,6 @@ def test_the_worker_kubeconfig_has_only_the_service_account_s_token(cluster: Adm
     assert [*user["user"]] == ["tokenFile"]
 
 
-@pytest.mark.tier("ci")
 @pytest.mark.timeout(600)
 @pytest.mark.needs("kubectl")
 @pytest.mark.parametrize("way", ["Kustomize", pytest.param("Helm", marks=pytest.mark.needs("helm"))])
@@ -324,7 +324,6 @@ def test_the_commands_install_a_worker_with_its_rights(cluster: AdminShell, way:
         cluster.run("kubectl create --dry-run=server --filename -", json.dumps(pod))
 
 
-@pytest.mark.tier("ci")
 @pytest.mark.timeout(600)
 @pytest.mark.needs("kubectl", "helm")
 def test_the_commands_install_a_worker_that_keeps_an_audit_and_snapshots(cluster: AdminShell) -> None:

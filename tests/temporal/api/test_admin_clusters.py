@@ -14,6 +14,8 @@ from lab.temporal_server import TemporalServer
 from tests.support.clients.api import Api, Apis
 from tests.support.clients.api_process import serving
 
+pytestmark = pytest.mark.tier("ci")
+
 STARTS = "/v1/replacements"
 ALERTS = "/v1/webhooks/alertmanager"
 INCIDENTS = "/v1/webhooks/pagerduty"

@@ -10,6 +10,8 @@ from tests.support.clients.api import working
 from tests.support.clients.site import script, signed_in
 from tests.support.waiting import until
 
+pytestmark = pytest.mark.tier("ci")
+
 __all__ = ["script"]
 
 

@@ -31,7 +31,8 @@ from tests.support.scripted.order_of_steps import (
 )
 from tests.support.scripted.script import BACKUP, PLAN, REFUSING, TARGET
 from tests.support.scripted_worker import ScriptedWorker
-from tests.support.suite.tiers import some_of
+
+pytestmark = pytest.mark.tier("ci")
 
 JOINED = [
     "claim_replacement_record",
@@ -40,9 +41,7 @@ JOINED = [
 REJOIN = [*JOIN[2:], *RESTORE]
 
 
-@pytest.mark.parametrize(
-    "failing", some_of([*JOIN[1:], *RESTORE], "clean_data_directory", "verify_replacement")
-)
+@pytest.mark.parametrize("failing", [*JOIN[1:], *RESTORE])
 async def test_failure_after_the_removal_leaves_a_safe_state_and_holds(
     scripted: ScriptedWorker, failing: str
 ) -> None:
@@ -166,7 +165,7 @@ async def test_lost_utility_pod_or_volume_is_acquired_again(scripted: ScriptedWo
     assert not {FLAG, POD, "note_hold"} & set(scripted.script.calls)
 
 
-@pytest.mark.parametrize("step", some_of([Phase.CLEANING, Phase.ADDING, Phase.RESTORING], Phase.ADDING))
+@pytest.mark.parametrize("step", [Phase.CLEANING, Phase.ADDING, Phase.RESTORING])
 async def test_no_compensation_of_a_resumed_run_restores_the_flag(
     scripted: ScriptedWorker, step: Phase
 ) -> None:
@@ -182,7 +181,7 @@ async def test_no_compensation_of_a_resumed_run_restores_the_flag(
     ]
 
 
-@pytest.mark.parametrize("during", some_of(["preflight", "drain_node", "take_snapshot"], "drain_node"))
+@pytest.mark.parametrize("during", ["preflight", "drain_node", "take_snapshot"])
 async def test_an_abort_before_the_removal_ends_as_cancelled(scripted: ScriptedWorker, during: str) -> None:
     begun = scripted.script.block(during)
     handle = await scripted.start()
@@ -344,7 +343,7 @@ def resuming_plan(**target: Any) -> Plan:
 
 @pytest.mark.parametrize(
     "failing",
-    some_of(["claim_replacement_record", "take_node", "back_up_pod_disruption_budget"], "take_node"),
+    ["claim_replacement_record", "take_node", "back_up_pod_disruption_budget"],
 )
 @pytest.mark.parametrize("cancelled", [False, True])
 async def test_changes_of_an_earlier_run_are_rolled_back_even_if_the_next_run_stops_at_once(

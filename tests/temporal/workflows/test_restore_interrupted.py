@@ -17,7 +17,8 @@ from tests.support.scripted.interrupted import FIND, ONE, TAKE, found, records, 
 from tests.support.scripted.order_of_steps import ROLL_BACK_ORDER
 from tests.support.scripted.script import BACKUP, TARGET
 from tests.support.scripted_worker import ScriptedWorker
-from tests.support.suite.tiers import some_of
+
+pytestmark = pytest.mark.tier("ci")
 
 REST = ["restore_pod_disruption_budget", "delete_utility_pod", "uncordon_node", "close_replacement_record"]
 
@@ -46,7 +47,7 @@ async def test_every_step_input_names_the_previous_runs_and_the_new_holder(scrip
     assert taking["fence"][GENERATION] == 0 < fence[GENERATION]
 
 
-@pytest.mark.parametrize("phase", some_of(PAST_THE_REMOVAL, Phase.REMOVING, Phase.RESTORING))
+@pytest.mark.parametrize("phase", PAST_THE_REMOVAL)
 async def test_janitor_leaves_a_safe_and_resumable_state_after_the_removal(
     scripted: ScriptedWorker, phase: Phase
 ) -> None:
@@ -87,11 +88,7 @@ async def test_furthest_phase_counts_for_a_run_that_was_held_or_rolling_back(
 
 @pytest.mark.parametrize(
     "verdict",
-    some_of(
-        [one for one in JanitorAction if one not in (JanitorAction.INTERRUPTED, JanitorAction.LOST)],
-        JanitorAction.RUNNING,
-        JanitorAction.UNKNOWN,
-    ),
+    [one for one in JanitorAction if one not in (JanitorAction.INTERRUPTED, JanitorAction.LOST)],
 )
 async def test_record_that_is_not_interrupted_is_not_touched(
     scripted: ScriptedWorker, verdict: JanitorAction
@@ -144,7 +141,7 @@ class TestByHand:
 
     @pytest.mark.parametrize(
         "verdict",
-        some_of([JanitorAction.UNKNOWN, JanitorAction.STUCK, JanitorAction.CONCLUDED], JanitorAction.UNKNOWN),
+        [JanitorAction.UNKNOWN, JanitorAction.STUCK, JanitorAction.CONCLUDED],
     )
     async def test_person_may_take_over_a_record_of_unknown_state(
         self, scripted: ScriptedWorker, verdict: JanitorAction
@@ -175,9 +172,7 @@ class TestByHand:
 
     @pytest.mark.parametrize(
         "verdict",
-        some_of(
-            [JanitorAction.RUNNING, JanitorAction.SUCCEEDED, JanitorAction.BY_HAND], JanitorAction.RUNNING
-        ),
+        [JanitorAction.RUNNING, JanitorAction.SUCCEEDED, JanitorAction.BY_HAND],
     )
     async def test_live_run_is_not_taken_over(self, scripted: ScriptedWorker, verdict: JanitorAction) -> None:
         records(scripted.script, found(verdict))

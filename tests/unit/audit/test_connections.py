@@ -15,6 +15,8 @@ from replace_etcd.audit.store import AuditStore
 from tests.support.audit import pgbouncer, postgres
 from tests.support.audit.audit_store import Run, a_database
 
+pytestmark = pytest.mark.tier("ci")
+
 LIMITS = "SELECT current_setting('statement_timeout'), current_setting('lock_timeout')"
 PLACES = "SELECT schemaname FROM pg_tables WHERE tablename = 'audit_events'"
 MINE = f"&options={quote('-c search_path=mine')}"

@@ -27,6 +27,8 @@ from tests.support.faults.ports import reserve
 from tests.support.network.addresses import refused_address
 from tests.support.scripted.script import TARGET
 
+pytestmark = pytest.mark.tier("ci")
+
 PODS = {"db-0": "127.0.0.10", "db-1": "127.0.0.11", "db-2": "127.0.0.12"}
 SURVIVORS = ["db-0", "db-1"]
 SECONDS = 10
@@ -125,7 +127,6 @@ async def searched(
     return Survivors(tools), ReachedBy.of(asked), asked.health
 
 
-@pytest.mark.tier("ci")
 @pytest.mark.parametrize("source", ["env", "secretKeyRef", "envFrom", "image"])
 @pytest.mark.server
 async def test_each_member_answers_through_the_variables_of_its_pod(members: Members, source: str) -> None:

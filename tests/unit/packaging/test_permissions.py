@@ -23,6 +23,8 @@ from replace_etcd.settings import Settings
 from tests.support.repository.documents import ROOT, page, quoted, rows, section
 from tests.support.rights.rbac import BINDINGS, RULES, rights_of
 
+pytestmark = pytest.mark.tier("ci")
+
 Json = dict[str, Any]
 DEPLOY = ROOT / "deploy"
 RELEASED = ROOT / "tests/support/releases/deploy/rbac-0.2.0.yaml"

@@ -12,6 +12,8 @@ from replace_etcd import __version__
 from scripts.release import dist
 from tests.support.repository.documents import ROOT
 
+pytestmark = pytest.mark.tier("ci")
+
 SCRIPTS = ROOT / "scripts/release"
 IMAGE = "registry.example/team/replace-etcd"
 

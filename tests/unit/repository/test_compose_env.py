@@ -12,6 +12,8 @@ import yaml
 
 from lab.binaries import control_plane_folder
 
+pytestmark = pytest.mark.tier("ci")
+
 ROOT = Path(__file__).parents[3]
 FILES = [ROOT / "docker-compose.yml", *ROOT.glob("deploy/compose/*.env")]
 USED = {name for file in FILES for name in re.findall(r"\$\{(\w+)", file.read_text())}
@@ -139,7 +141,6 @@ DOCKER, PODMAN = "{{.SecurityOptions}}", "{{.Host.Security.Rootless}}"
 TOOLS = "awk basename cat dirname grep mkdir mktemp mv od openssl rm sed sh tr"
 
 
-@pytest.mark.tier("ci")
 @pytest.mark.parametrize(
     ("client", "template", "answer", "user"),
     [
@@ -207,7 +208,6 @@ def without_kubectl(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PATH", str(tmp_path), prepend=os.pathsep)
 
 
-@pytest.mark.tier("ci")
 @pytest.mark.usefixtures("without_kubectl")
 @pytest.mark.parametrize("dump", [yaml.safe_dump, json.dumps])
 @pytest.mark.parametrize(

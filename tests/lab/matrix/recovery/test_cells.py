@@ -17,6 +17,8 @@ from tests.lab.matrix.recovery.cells import (
 from tests.lab.matrix.recovery.matrix import PARTS, scenarios_for
 from tests.support.scripted.declared import OF_RECOVERY, UNDONE_BY
 
+pytestmark = pytest.mark.tier("ci")
+
 
 def test_every_step_of_a_recovery_has_a_row():
     """On the matrix's paths no data is given up, so the snapshot is copied by the step that a replacement has, too.
