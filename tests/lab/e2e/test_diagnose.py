@@ -233,7 +233,7 @@ class TestOnOneLab:
         for file in (own.pair.certificate, own.pair.key):
             shutil.copy(file, tmp_path / SECRET)
         await own.carry_out(etcd)
-        await own.kubectl("delete", "pod", *REPLICAS)
+        await own.kubectl("delete", "pod", *REPLICAS, "--wait=false")
         await own.when(is_healthy)
         assert (await own.etcdctl("get", "kept")).split() == ["kept", "value"]
 
