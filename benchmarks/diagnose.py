@@ -52,7 +52,7 @@ async def measure(runs: int, size: int) -> Diagnoses:
                     await backend.make("Parallel")
 
             await asyncio.gather(*(make() for _ in range(size)))
-            fleet = await _timed(backend.worker_kubeconfig, [], f": {size} healthy.", runs)
+            fleet = await _timed(backend.worker_kubeconfig, [], f"no problem in {size} etcd", runs)
             seconds[f"{size} healthy etcd clusters (model)"] = fleet
     return Diagnoses(machine=here, seconds=seconds)
 
