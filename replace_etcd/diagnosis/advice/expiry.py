@@ -6,6 +6,7 @@ data is intact.
 
 import shlex
 from collections import defaultdict
+from collections.abc import Iterable
 from functools import partial
 
 from replace_etcd.diagnosis.advice.new_pod import why_not_renewed
@@ -53,7 +54,8 @@ def expired_certificates(incident: ObservedIncident) -> tuple[str, Remedy] | Non
     if said is None:
         return None
     remedy = Remedy.of("find the expired certificate in the Secrets that the pods mount, and renew it there")
-    return f"A certificate has expired: {said}.", remedy.because(REREAD)
+    has_sub_path = _has_sub_path(observed, observed.certificates_in_pods.paths)
+    return f"A certificate has expired: {said}.", remedy.because(NOT_UPDATED if has_sub_path else REREAD)
 
 
 def _complaint(member: MemberEvidence, finding: Finding) -> str:
@@ -72,9 +74,8 @@ def remedy_to_renew(observed: Observation, expired: list[CertificateFile]) -> Re
         remedy = remedy_to_store(observed.namespace, sources)
     else:
         why = "the pod template does not show from which key of a Secret each file comes"
-        remedy = Remedy.of(f"renew {', '.join(paths)} at their source", why=why)
-    mounts = filter(None, (mount_of_file(container, path) for path in paths))
-    if any(mount.sub_path or mount.sub_path_expression for mount in mounts):
+        remedy = Remedy.of(f"renew {', '.join(paths)} at the source", why=why)
+    if _has_sub_path(observed, paths):
         return _then_new_pods(remedy, observed, sorted({file.pod for file in expired}))
     if any(file.is_authority for file in expired):
         return remedy.because(AUTHORITY_NOT_REREAD).then("diagnose again")
@@ -102,13 +103,19 @@ def remedy_to_store(namespace: str, sources: list[SecretKey]) -> Remedy:
     )
 
 
+def _has_sub_path(observed: Observation, paths: Iterable[str]) -> bool:
+    mounts = filter(None, (mount_of_file(observed.container, path) for path in paths))
+    return any(mount.sub_path or mount.sub_path_expression for mount in mounts)
+
+
 def _then_new_pods(remedy: Remedy, observed: Observation, pods: list[str]) -> Remedy:
     """End the remedy with the deletion of the pods, unless a deletion could do harm."""
     for member in map(observed.member, pods):
         if member.pod and (why := why_not_renewed(member, member.pod, observed)):
             return remedy.because(NOT_UPDATED, f"do not delete {member.name}, because {why}")
-    deletion = f"delete {enumerated(pods)}{', one pod at a time' if len(pods) > 1 else ''}"
-    return remedy.because(NOT_UPDATED).then(deletion).then("diagnose again")
+    deletion = f"delete pods {enumerated(pods)}, one at a time" if len(pods) > 1 else f"delete pod {pods[0]}"
+    outage = "etcd may lack a quorum until a majority of the members has the new files"
+    return remedy.because(NOT_UPDATED, outage).then(deletion).then("diagnose again")
 
 
 def _with_key(observed: Observation, file: CertificateFile) -> list[str]:

@@ -1,11 +1,15 @@
 """The limits of the problems of a whole cluster. tests/lab/e2e/test_diagnose.py produces each with real etcd."""
 
+from dataclasses import replace
+
 import pytest
 
 from replace_etcd.diagnosis.advice.expiry import remedy_to_renew
 from replace_etcd.diagnosis.judge import diagnose
+from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.diagnosis.observation.value import (
     CertificateFile,
+    CertificatesInPods,
     Logs,
     MajorityView,
     MemberEvidence,
@@ -130,5 +134,23 @@ def test_certificate_on_a_sub_path_needs_a_new_pod_unless_its_deletion_could_do_
     ]
     advice = str(remedy_to_renew(installed.observation(*[waits("")] * 3), expired))
     assert "only a new pod gets a new file" in advice.lower()
-    assert ("then delete etcd-0 and etcd-2, one pod at a time" in advice) is deletes
+    assert ("then delete pods etcd-0 and etcd-2, one at a time" in advice) is deletes
+    assert ("may lack a quorum" in advice) is deletes
     assert ("Do not delete etcd-0, because its preStop hook" in advice) is not deletes
+
+
+@pytest.mark.parametrize("mount", [{}, {"subPath": "tls"}])
+def test_unread_certificate_is_said_to_need_no_restart_only_if_the_kubelet_updates_it(mount):
+    installed = Installed(
+        volumeMounts=[*CONTAINER["volumeMounts"], {"name": "tls", "mountPath": "/tls", **mount}]
+    )
+    said = "x509: certificate has expired or is not yet valid: current time 2026 is after 2025"
+    answer = CommandOutcome(error=CommandFailed("etcdctl", 1, said))
+    observed = installed.observation(*[waits("")] * 3)
+    observed = replace(
+        observed,
+        members=[replace(member, answer=answer) for member in observed.members],
+        certificates_in_pods=CertificatesInPods(["/tls/a.crt"]),
+    )
+    advice = str(assess(observed).next.remedy)
+    assert ("restart nothing" in advice, "Only a new pod" in advice) == (not mount, bool(mount))
