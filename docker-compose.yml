@@ -13,7 +13,7 @@ name: replace-etcd
 
 # Only the worker builds this image: Docker can refuse builds that write one tag at the same time. No registry has it.
 x-image: &image
-  image: replace-etcd:0.11.0.dev0
+  image: replace-etcd:0.11.0
   pull_policy: never
 
 # The owner of the kubeconfig and of the credentials. Temporal's images have the user 1000, and whoever has that ID on

@@ -31,7 +31,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: worker
-          image: replace-etcd:0.11.0.dev0
+          image: replace-etcd:0.11.0
           envFrom:
             - configMapRef: {name: replace-etcd-settings}
             - secretRef: {name: replace-etcd-worker, optional: true}

@@ -26,7 +26,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: api
-          image: replace-etcd:0.11.0.dev0
+          image: replace-etcd:0.11.0
           command: [python, -m, replace_etcd.cli, api]
           envFrom:
             - configMapRef: {name: replace-etcd-settings}
